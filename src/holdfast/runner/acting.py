@@ -1,6 +1,7 @@
 """Send parts of the design to several hosts concurrently, and have the hosts apply them.
 
-`converge.py` decides which parts are sent, and when.
+A *part* is one item on a server, such as a package, file or unit.
+`converge.py` decides which parts to send, and when.
 """
 
 import asyncio
@@ -50,13 +51,14 @@ async def act_on_hosts(
 
 
 async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:
-    """Install this version of Holdfast's program on ``hosts``, skipping unreachable ones. Raises RunError.
+    """Install this version of Holdfast's server-side program on the reachable ``hosts``. Raises RunError.
 
     Each host is first asked whether it already has this version. The plan does not always show that, because a plan
     for a single component does not include the program.
     """
 
     async def install_on_host(member: Member, program: Program) -> None:
+        # A "look" request compares parts with their state on the host, and changes nothing.
         request = {"parts": [serialize_for_look(program, {})], "partial": True}
         answer = await ctx.ask(member.host, "look", request)
         if answer["states"][key_of(program)]["state"] != "same":

@@ -59,6 +59,7 @@ def encode_request(helper: str, request: Data, keep_running: bool = False) -> by
 
     With ``keep_running``, the helper waits for another request after it has answered this one.
     """
+    # A probe names its function as MODULE:FUNCTION.
     collectors = {probe["collect"]["function"].partition(":")[0] for probe in request.get("probes", ())}
     arguments = {"request": {"ask": helper} | request, "keep_running": keep_running}
     return b"%s %s\n" % (_pack_modules(helper, tuple(sorted(collectors))), _pack(arguments))
@@ -73,9 +74,11 @@ async def events(
     """
     answered = False
     request_line = encode_request(helper, request, keep_running=stream is None)
-    async for line in (
-        wire.exchange(ARGV, request_line) if stream is None else wire.lines(ARGV, _prepend(request_line, stream))
-    ):
+    if stream is None:
+        lines = wire.exchange(ARGV, request_line)
+    else:
+        lines = wire.lines(ARGV, _prepend(request_line, stream))
+    async for line in lines:
         event = parse_event(line)
         if event["event"] == "failed":
             raise HelperError(event["reason"])

@@ -14,11 +14,14 @@ from holdfast.runner.plan import Plan
 
 
 def find_separate_components(design: Design) -> list[str]:
-    """Return the applications and the components that need them, in start order; none for a single application."""
+    """Return the components to change one at a time, in start order: all applications and their dependants.
+
+    The result is empty unless the cluster has several applications.
+    """
     applications = [name for name, component in design.components.items() if component.kind == "app"]
     names: list[str] = []
     for name in chain(*design.stages):
-        if name in applications or _select_needed(design, name, names):
+        if name in applications or _select_dependencies(design, name, names):
             names.append(name)
     return names if len(applications) > 1 else []
 
@@ -26,8 +29,8 @@ def find_separate_components(design: Design) -> list[str]:
 def select_followers(design: Design, members: Iterable[Member], readings: Mapping[Member, Reading]) -> set[Member]:
     """Return those of ``members`` that must not start before the first member of their application is healthy.
 
-    That applies to an application that has a shared volume and is healthy nowhere. Many images fill their volume at
-    the first start, and leave it incomplete if another container does the same.
+    Members have to wait only if their application has a shared volume and no healthy member yet. Many images fill
+    their volume at the first start, and leave it incomplete if another container does so at the same time.
     """
     running = {member.component for member, reading in readings.items() if reading.state is State.OK}
     groups = group_by_key(
@@ -39,12 +42,15 @@ def select_followers(design: Design, members: Iterable[Member], readings: Mappin
 
 
 def _shares_volume(design: Design, member: Member) -> bool:
-    """Return whether a member uses a volume together with its peers. Those that have a leader take turns."""
+    """Return whether a member and its peers use a volume at the same time.
+
+    That is not the case in an application with a leader, because only the leader runs.
+    """
     options, has_leader = design.contexts[member].options, design.components[member.component].leading.roles
     return isinstance(options, ApplicationOptions) and "shared" in options.volumes.values() and not has_leader
 
 
-def _select_needed(design: Design, client: str, candidates: Iterable[str]) -> list[str]:
+def _select_dependencies(design: Design, client: str, candidates: Iterable[str]) -> list[str]:
     """Return the components among ``candidates`` that must start before ``client``."""
     bindings = (binding for binding in design.bindings if binding.client.component == client)
     servers = {binding.server.component for binding in bindings if binding.need.starts_first}
@@ -54,19 +60,19 @@ def _select_needed(design: Design, client: str, candidates: Iterable[str]) -> li
 async def apply_separately(
     ctx: RunContext, plan: Plan, names: Iterable[str], apply_one: Callable[[str], Awaitable[None]]
 ) -> None:
-    """Call ``apply_one`` for each component in ``names``, except those that need one that has failed.
+    """Call ``apply_one`` for each component in ``names``, unless one of its dependencies has failed.
 
     Raises RunError at the end, with every failure and the work that is left.
     """
     failures: list[str] = []
-    undone: dict[str, str] = {}
+    unfinished: dict[str, str] = {}
     finished: list[str] = []
     for name in names:
-        if needed := _select_needed(ctx.design, name, undone):
-            undone[name] = f"{name}, which needs {', '.join(needed)}"
+        if needed := _select_dependencies(ctx.design, name, unfinished):
+            unfinished[name] = f"{name}, which needs {', '.join(needed)}"
         elif failures and any(wire.is_lost() for wire in ctx.fleet.wires.values()):
-            # That host's lock is lost, too.
-            undone[name] = f"{name}, because a connection was lost"
+            # The lock on a host is lost together with its connection, so it is not safe to go on.
+            unfinished[name] = f"{name}, because a connection was lost"
         else:
             try:
                 await apply_one(name)
@@ -74,15 +80,15 @@ async def apply_separately(
             except RunError as error:
                 ctx.report(f"{name} failed; the cause is shown at the end")
                 failures.append(f"{name} failed: {error}")
-                undone[name] = f"the remaining changes of {name}"
+                unfinished[name] = f"the remaining changes of {name}"
     if not failures:
         return
     # The unchanged members of a failed application may still use an obsolete component, such as their old cache.
-    obsolete = {change.member.component for change in plan.changes if change.action == "-"} - {*finished, *undone}
+    obsolete = {change.member.component for change in plan.changes if change.action == "-"} - {*finished, *unfinished}
     removals = (f"removing the obsolete files and units of {name}" for name in sorted(obsolete))
     summary = (
         f"up to date: {', '.join(finished) or 'no application'}",
-        f"left undone: {'; '.join((*undone.values(), *removals))}",
+        f"left undone: {'; '.join((*unfinished.values(), *removals))}",
         "holdfast plan shows the details. Fix the cause, then run holdfast apply again",
     )
     raise RunError("\n".join((*failures, *summary)))

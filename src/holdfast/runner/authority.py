@@ -75,7 +75,8 @@ def _make_self_signed_ca(
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
         .add_extension(_key_usage(is_ca=True), critical=True)
     )
-    builder = builder.add_extension(constraints, critical=True) if constraints else builder
+    if constraints:
+        builder = builder.add_extension(constraints, critical=True)
     return CertifiedKey(_certificate_pem(builder.sign(key, hashes.SHA256())), _key_pem(key))
 
 
@@ -195,7 +196,7 @@ def _prepare_certificate(
 
 
 def _load_private_key(pair: CertifiedKey) -> ec.EllipticCurvePrivateKey:
-    key = serialization.load_pem_private_key(pair.key.encode(), None)
+    key = serialization.load_pem_private_key(pair.key.encode(), password=None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError("the authority's key is not an elliptic-curve key")
     return key
@@ -217,7 +218,8 @@ def _name_constraints(*certificates: Certificate) -> x509.NameConstraints:
     names = {name.removeprefix("*.") for certificate in certificates for name in certificate.dns}
     addresses = {address for certificate in certificates for address in certificate.addresses}
     dns = [x509.DNSName(name) for name in sorted(names)]
-    return x509.NameConstraints([*dns, *(x509.IPAddress(ip_network(address)) for address in sorted(addresses))], None)
+    networks = [x509.IPAddress(ip_network(address)) for address in sorted(addresses)]
+    return x509.NameConstraints(permitted_subtrees=[*dns, *networks], excluded_subtrees=None)
 
 
 def _key_usage(is_ca: bool) -> x509.KeyUsage:

@@ -24,6 +24,8 @@ from holdfast.wire.base import Wire, single_chunk
 # A build's outputs are checked before delivery, so that a compromised build server cannot use them to attack the
 # other servers.
 COMPROMISE_WARNING = "the build was discarded. Check that server for a compromise before you build there again"
+# Progress messages are cut to this many characters.
+_PROGRESS_LENGTH = 150
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +66,8 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
         files: dict[str, BinaryIO] = {}
         try:
             source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
-            split_source = await _send_pieces(
-                host, wire, source_folder, job.source if "release" in missing_outputs else (), report
-            )
+            source = job.source if "release" in missing_outputs else ()
+            split_source = await _send_pieces(host, wire, source_folder, source, report)
             source_archive = pack_to_bytes(split_source.other_files)
             request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
             async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
@@ -81,7 +82,9 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
                     files[name].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
                     text, is_progress = redact_secrets(event["text"], secret_names), event["event"] == "progress"
-                    report(Event(f"{host}: {text[:150] if is_progress else text}", is_progress=is_progress))
+                    report(
+                        Event(f"{host}: {text[:_PROGRESS_LENGTH] if is_progress else text}", is_progress=is_progress)
+                    )
         except HelperError as error:
             raise RunError(f"{host}: {redact_secrets(str(error), secret_names)}\nnothing was changed") from None
         for archive_name, file in files.items():

@@ -13,19 +13,21 @@ from holdfast.wire.base import Wire, WireError
 
 
 async def try_canaries(cluster: Cluster) -> list[Canary]:
-    """Test each off-site storage from one server; all servers have the same keys. Raises UnreachableError."""
+    """Test each off-site storage from one server, since all have the same keys. Raises UnreachableError."""
     key_folders = cluster.design.hook_results_by_host(lambda engine: engine.backups.storage_keys)
     if not key_folders or not offsite_folder_of(cluster.design.spec):
         return []
     async with cluster.require_fleet() as fleet:
         if not (host := min(key_folders.keys() & fleet.wires.keys(), default="")):
             return []
-        site = cluster.design.spec.at(cluster.design.spec.host(host).site)
+        site_name = cluster.design.spec.host(host).site
+        site_spec = cluster.design.spec.at(site_name)
+        backup_layer = site_spec.of_kind("backup")[0]
         attempts = []
-        for repository in repositories(site, site.of_kind("backup")[0]):
+        for repository in repositories(site_spec, backup_layer):
             if repository.offsite:
-                target = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site)}
-                # The key files are named NUMBER.OPTION, so the server gets their common prefix.
+                target = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site_spec)}
+                # The names of a repository's key files begin with its number and a dot. Send that path prefix.
                 request = target | {"keys": f"{key_folders[host]}/{repository.number}."}
                 attempts.append(_try_canary(repository.location, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)

@@ -70,9 +70,9 @@ class StalePlanError(KnownError):
 
 @dataclass(frozen=True)
 class Cluster:
-    """A cluster file with its design, its vault and the means to reach its hosts.
+    """A cluster file with its design (the desired state), its vault of secrets, and a way to connect to its hosts.
 
-    - ``excluded_hosts``: the hosts that the operator has excluded.
+    - ``excluded_hosts``: the hosts that the operator has excluded with ``--without``.
     - ``render_local_values``: returns the texts that are rendered on this computer and then filled into the design's
       files: the console's diagram and its runbook.
     - ``connect_former_host``: connects to a host that is no longer in the cluster file.
@@ -199,7 +199,7 @@ class Cluster:
                     attempts.append((commands, host, output))
                     if not output.exit_code:
                         break
-        return attempts[::-1]
+        return list(reversed(attempts))
 
     async def find_recovery_targets(
         self, component: str, requested_target: str, readings: Mapping[Member, Reading]
@@ -361,7 +361,8 @@ class Cluster:
     async def _plan_on(self, fleet: Fleet) -> Plan:
         self.vault.store_public_keys(await fetch_public_keys(self.design, fleet, self.vault.public_keys))
         host_states, unreachable = await inspect_hosts(self.design, fleet, self._placeholder_values())
-        Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
+        inspected_fleet = Fleet({host: fleet.wires[host] for host in host_states}, unreachable)
+        inspected_fleet.require_any()
         self._refuse_incompatible_hosts(host_states)
         state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
         refuse_unknown_references(self.file, self.design)
@@ -385,9 +386,9 @@ class Cluster:
 
     def _refuse_incompatible_hosts(self, host_states: Mapping[str, HostState]) -> None:
         for host, host_state in host_states.items():
-            applied_by = host_state.ledger.get("version", "")
-            refuse_newer(host, applied_by)
-            if host_state.ledger["design"] and not applied_by:
+            applied_version = host_state.ledger.get("version", "")
+            refuse_newer(host, applied_version)
+            if host_state.ledger["design"] and not applied_version:
                 raise RunError(f"{host} was last applied by {OBSOLETE_VERSION}")
             if host_state.ledger["vault"] not in ("", self.vault.id):
                 raise RunError(

@@ -42,8 +42,8 @@ MAX_ROUNDS = 5
 async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
     """Make the changes of a plan. Raises RunError at the first failure; running it again resumes from there.
 
-    With ``keep_going``, the failure of one application is raised only after the others have been changed. The
-    next such apply stops at the same member, unless that member has recovered.
+    With ``keep_going``, the failure of one application is raised only after the others have been changed. If the
+    apply is repeated, it stops at the same unhealthy member instead of breaking another one.
     """
     await install_prerequisites(ctx, plan)
     ctx = await ensure_key_pairs(ctx)
@@ -52,15 +52,15 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
     stages = stages_from_first_change(ctx.design, plan)
     removals = [change for change in plan.changes if change.action == "-"]
     readings = await observe_members(ctx, ctx.reachable_members(*chain(*stages)))
-    # Applications go last, so that no engine is interrupted while a broken application is short of a member.
+    # Applications go last: if one of them breaks and loses a member, no database or other engine restarts afterwards.
     separate_names = find_separate_components(ctx.design) if keep_going else []
     for stage in stages:
         names = [name for name in stage if name not in separate_names]
-        await _apply_stage(ctx, names, readings, checks_peers=keep_going)
+        await _apply_stage(ctx, names, readings, require_healthy_peers=keep_going)
 
     async def apply_one(name: str) -> None:
         if name in chain(*stages):
-            await _apply_stage(ctx, (name,), readings, checks_peers=True)
+            await _apply_stage(ctx, (name,), readings, require_healthy_peers=True)
         if own_removals := [change for change in removals if change.member.component == name]:
             await _remove_obsolete(ctx, own_removals)
 
@@ -139,15 +139,18 @@ async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
 
 
 async def _apply_stage(
-    ctx: RunContext, stage: Sequence[str], initial_readings: Mapping[Member, Reading], checks_peers: bool = False
+    ctx: RunContext,
+    stage: Sequence[str],
+    initial_readings: Mapping[Member, Reading],
+    require_healthy_peers: bool = False,
 ) -> None:
     """Make the changes of a stage in rounds. Each round inspects the hosts again, as one change can cause another.
 
     For example, an engine reports that a new parameter needs a restart only after it has loaded that parameter.
     Changes that interrupt nobody go first. ``initial_readings`` were taken before the first change.
 
-    With ``checks_peers``, an application's member is interrupted only if its up-to-date peers are healthy. Otherwise
-    each repetition of a failed apply would break one more member.
+    With ``require_healthy_peers``, an application's member is interrupted only if its up-to-date peers are healthy.
+    Otherwise each repetition of a failed apply would break one more member.
     """
     members = ctx.reachable_members(*stage)
     changed_members: dict[Member, None] = {}
@@ -169,14 +172,14 @@ async def _apply_stage(
         )
         readings |= {member: reading for member, reading in fresh_readings.items() if reading.state is not State.DOWN}
         parallel_members, serial_members = split_by_interruption(ctx.design, members, due_changes, readings)
-        followers = select_followers(ctx.design, parallel_members, readings)
-        if first_members := tuple(member for member in parallel_members if member not in followers):
+        waiting_members = select_followers(ctx.design, parallel_members, readings)
+        if first_members := tuple(member for member in parallel_members if member not in waiting_members):
             changed_members |= dict.fromkeys(first_members)
             await _change_together(ctx, first_members, due_changes)
-            awaited_names = {member.component for member in followers}
+            awaited_names = {member.component for member in waiting_members}
             readings |= await wait_for(ctx, (member for member in first_members if member.component in awaited_names))
             continue
-        if checks_peers:
+        if require_healthy_peers:
             names = {member.component for member in serial_members}
             peers = ctx.reachable_members(*(name for name in names if ctx.design.components[name].kind == "app"))
             await wait_for(ctx, (peer for peer in peers if peer not in changes))
@@ -224,7 +227,7 @@ def find_pending_once_parts(
 async def _run_once_parts(
     ctx: RunContext, pending_once: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
-    """Run `Once` parts before any member is changed. The member that runs them stays in use, with unchanged units."""
+    """Install the users, folders and files that `Once` parts need, and run those parts. No unit is changed yet."""
     keys = {(member, change.key) for member in pending_once for change in changes[member]}
     parts = {
         member: [
@@ -371,7 +374,7 @@ def _select_parts_to_apply(design: Design, member: Member, changes: Iterable[Cha
 
 
 async def switch_over(ctx: RunContext, member: Member) -> bool:
-    """Switch over from a member if it is the leader, and return whether it was. Raises RunError."""
+    """If a member is the leader, hand that role to a peer. Return whether it was the leader. Raises RunError."""
     component = ctx.design.components[member.component]
     if component.leading.switchover is None or len(ctx.design.contexts[member].peers) < 2:
         return False
@@ -381,7 +384,7 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
 
 
 async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], **ledger_entries: str) -> None:
-    """Remove files and units that the design no longer has, and record ``ledger_entries`` on every host."""
+    """Remove files and units that the design no longer has. Each host adds ``ledger_entries`` to its state file."""
 
     def make_request(host: str) -> dict[str, Any]:
         keys = [change.key for change in removals if change.member.host == host]

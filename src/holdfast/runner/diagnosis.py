@@ -5,7 +5,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
-from itertools import islice, pairwise
+from itertools import pairwise
+from typing import NamedTuple
 
 from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
 from holdfast.model.grouping import group_by_key
@@ -36,6 +37,11 @@ class ReportedEvent:
     reporters: frozenset[str]
 
 
+class _Outage(NamedTuple):
+    cause: ReportedEvent
+    reports: list[ReportedEvent]
+
+
 def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: datetime) -> Diagnosis:
     """Diagnose the outage nearest to ``near_time``. If the lines show no outage, ``first_cause`` is None.
 
@@ -45,7 +51,7 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
     outages = _group_outages(sorted(_match_symptoms(sorted(lines), symptoms), key=lambda report: report.event.at))
     if not outages:
         return Diagnosis(None, new_errors=_find_new_errors(lines, near_time))
-    cause, reports = min(outages, key=lambda outage: abs(outage[0].event.at - near_time))
+    cause, reports = min(outages, key=lambda outage: abs(outage.cause.event.at - near_time))
     others = [report for report in reports if report is not cause and not _is_explained(report, cause)]
     return Diagnosis(
         first_cause=cause.event,
@@ -59,26 +65,21 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
 
 
 def _find_new_errors(lines: Iterable[LogLine], onset: datetime) -> tuple[Event, ...]:
-    """Return the first kinds of error that appear around ``onset``, and not before. No rule needs to know them."""
+    """Return the most severe kinds of error that first appear around ``onset``, even if they match no symptom."""
     start, end = onset - NEW_CAUSE_GAP, onset + OUTAGE_GAP
+    # A template groups similar lines. Its times are sorted newest first.
     templates = group_lines(
         (line.at.timestamp(), f"{line.unit} on {line.host}", line.level, line.text)
         for line in lines
         if line.at <= end
     )
-    events = (
-        Event(
-            at,
-            template.source.rpartition(" ")[2],
-            f"{template.source}: {template.message}",
-            "",
-            "",
-            len(template.times_s),
-        )
-        for template in sorted(templates, key=lambda template: (-template.severity, template.times_s[-1]))
-        if template.severity > Severity.PLAIN and (at := datetime.fromtimestamp(template.times_s[-1], UTC)) >= start
-    )
-    return tuple(sorted(islice(events, MAX_NEW_ERRORS)))
+    events = []
+    for template in sorted(templates, key=lambda template: (-template.severity, template.times_s[-1])):
+        first_seen_at = datetime.fromtimestamp(template.times_s[-1], UTC)
+        if template.severity > Severity.PLAIN and first_seen_at >= start:
+            host, description = template.source.rpartition(" ")[2], f"{template.source}: {template.message}"
+            events.append(Event(first_seen_at, host, description, remedy="", line="", count=len(template.times_s)))
+    return tuple(sorted(events[:MAX_NEW_ERRORS]))
 
 
 def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
@@ -90,8 +91,8 @@ def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
     return cause.rank is Rank.MACHINE and (report.event.host == host or report.reporters <= {host})
 
 
-def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, list[ReportedEvent]]]:
-    """Split events at long pauses, and return (cause, events) for each group that contains a possible cause."""
+def _group_outages(reports: list[ReportedEvent]) -> list[_Outage]:
+    """Split events at long pauses, and return an outage for each group that contains a possible cause."""
     groups: list[list[ReportedEvent]] = []
     for burst in _split_bursts(reports):
         max_gap = NEW_CAUSE_GAP if any(report.rank <= Rank.SILENCE for report in burst) else OUTAGE_GAP
@@ -100,7 +101,7 @@ def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, li
         groups[-1] += burst
     merged_groups = map(_merge_duplicates, groups)
     outages = (group for group in merged_groups if any(report.rank.can_start_outage for report in group))
-    return [(_find_cause(outage), outage) for outage in outages]
+    return [_Outage(_find_cause(outage), outage) for outage in outages]
 
 
 def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]:
@@ -176,5 +177,6 @@ def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]
             frozen_s = round((next_line.at - previous_line.at).total_seconds())
             return previous_line.at, WAS_FROZEN.format(host=host, seconds=frozen_s)
     if not host_lines or host_lines[-1].at <= at + FREEZE_THRESHOLD:
-        return host_lines[-1].at if host_lines else at, SILENT.format(host=host)
+        silent_since = host_lines[-1].at if host_lines else at
+        return silent_since, SILENT.format(host=host)
     return at, NETWORK_FAILED.format(host=host)

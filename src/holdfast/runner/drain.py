@@ -67,7 +67,7 @@ async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterato
     """Drain a member that is not itself being changed, provided that a healthy peer can do its work.
 
     A failure to drain or undrain is ignored. Such failures are expected on a new edge host, whose load balancer is
-    not running yet. If the member stays drained by mistake, `holdfast status` shows that, and the drain expires.
+    not running yet. If the member stays drained by mistake, `holdfast status` reports it until the drain expires.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
     readings = await observe_members(ctx, tuple(peer for peer in peers if peer != member and find_drains(ctx, peer)))

@@ -4,7 +4,7 @@ from holdfast.model.errors import Exit, KnownError
 
 
 class RunError(KnownError):
-    """Something failed on a machine; the message says what, where, why and what to try."""
+    """Something failed on a machine; the message names the host, the cause and a remedy."""
 
 
 class GateError(RunError):

@@ -1,4 +1,8 @@
-"""Examine a cluster from the customers' side: requests first, then the members behind them, logs and changes."""
+"""Collect the data for a diagnosis: request statistics, the state of the members, logs and recent changes.
+
+The *onset* is the time at which requests began to fail or slow down. A *collector* is a function that gathers data on
+a server. An *inspection* is a collector that a component defines for diagnoses, with a parser for its answer.
+"""
 
 import asyncio
 import time
@@ -24,24 +28,28 @@ from holdfast.wire.base import Wire
 
 # How much of the access log is read for each bucket of time. A line has about 400 bytes.
 STATUS_SAMPLE_BYTES, DIAGNOSIS_SAMPLE_BYTES = 12 * 1024, 48 * 1024
-# A cause may be logged a little before the first request suffers from it.
+# Logs are read from this long before the onset, because a cause may be logged before any request is affected.
 ONSET_MARGIN_S = 10.0
-# If no request suffers, this much of the logs counts as recent.
+# If no request is affected, the onset is assumed to be this long ago.
 DEFAULT_ONSET_AGE_S = 60.0
 # How long before the onset a change is still of interest.
 CHANGE_HORIZON_S = 900.0
 TIMEOUT_S, CONNECT_TIMEOUT_S = 12.0, 3.0
 _HTTPS_PORT = 443
-# Collectors of inspections mostly sleep between two samples, so more of them than of probes may run at once.
-_MAX_PARALLEL = 8
+# This is higher than the limit for health probes, because inspections mostly sleep between two samples.
+_MAX_PARALLEL_COLLECTORS = 8
 _HELPERS = "holdfast.runner.onhost"
 
 
 @dataclass(frozen=True, slots=True)
 class LogSummary:
-    """The lines of one template on one host; see `summarize` in `runner/onhost/recent_logs.py`.
+    """A summary of similar log lines on one host; see `summarize` in `runner/onhost/recent_logs.py`.
 
-    ``component`` is the one that owns the unit or file ``source``; "" for none.
+    - ``source``: the unit or file that has the lines.
+    - ``component``: the component that owns ``source``; "" if there is none.
+    - ``earlier_rate``: the number of such lines per second before the onset.
+    - ``pause_s``: the time between the last such line before the onset and the first one after it.
+    - ``baseline_s``: how far before the onset the log was read.
     """
 
     host: str
@@ -70,7 +78,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Examination:
-    """All that was measured for a diagnosis. ``gaps`` names what could not be measured.
+    """The measurements for a diagnosis. ``gaps`` describes the measurements that failed.
 
     The ages of requests, logs and changes count from the Unix time ``now_s``, at which the examination began.
     """
@@ -84,13 +92,16 @@ class Examination:
 
 
 def find_onset_age_s(traffic: Iterable[Traffic]) -> float | None:
-    """Return how long ago the most important of the present troubles began; None if there is none."""
+    """Return how long ago the most important current problem with requests began; None if there is none."""
     troubles = [trouble for application in traffic for trouble in application.shared_troubles]
     return max(troubles, key=lambda trouble: trouble.importance).onset_age_s if troubles else None
 
 
 async def fetch_status_with_traffic(cluster: Cluster) -> Status:
-    """Return the status as operators see it. Gates use `Cluster.status`, so that failing requests block no repair."""
+    """Return the cluster's status, including the statistics of recent requests.
+
+    Health gates use `Cluster.status` instead, so that failing requests cannot block a repair.
+    """
     async with cluster.open_fleet() as fleet:
         status = await cluster.status(fleet=fleet)
         traffic, _ = await _fetch_traffic(cluster.design, fleet, STATUS_SAMPLE_BYTES)
@@ -98,7 +109,7 @@ async def fetch_status_with_traffic(cluster: Cluster) -> Status:
 
 
 async def examine(cluster: Cluster) -> Examination:
-    """Measure all that a diagnosis needs. Hosts and collectors that do not answer are left out."""
+    """Take the measurements for a diagnosis. Hosts and collectors that do not answer are left out."""
     design = cluster.design
     async with cluster.open_fleet() as fleet:
         traffic, gaps = await _fetch_traffic(design, fleet, DIAGNOSIS_SAMPLE_BYTES)
@@ -106,7 +117,8 @@ async def examine(cluster: Cluster) -> Examination:
         now_s = traffic[0].at_s if traffic else time.time()
         inspections = design.hook_results(lambda engine: engine.diagnostics.inspections)
         calls = {host: _list_calls(design, host, inspections, now_s, onset_age_s) for host in fleet.wires}
-        # One after the other: together they would time out on a busy host, and measure each other's load.
+        # The collectors and the status run in sequence. In parallel, they would time out on a busy host, and would
+        # measure each other's load.
         answers, failures = await _collect(fleet, calls)
         status = await cluster.status(thorough=True, fleet=fleet)
     observations = []
@@ -133,7 +145,7 @@ async def _fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tup
     calls = design.hook_results(lambda engine: engine.diagnostics.traffic, sample_bytes)
     answers, gaps = await _collect(fleet, {member.host: {"requests": (calls[member], TIMEOUT_S)} for member in calls})
     logs = [answer["requests"] for answer in answers.values() if "counts" in answer.get("requests", ())]
-    # Without the log of an edge that may have had them, the absence of requests proves nothing.
+    # Finding no requests proves nothing if a log is missing, because the requests may have gone to that host.
     if not any(log["counts"] for log in logs) and (gaps or not logs):
         return (), gaps
     now_s = median(log["now_s"] for log in logs)
@@ -146,10 +158,13 @@ async def _fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tup
         assess_traffic(name, now_s, merge_buckets(log["counts"].get(component, {}) for log in logs))
         for component, name in applications.items()
     )
-    # The log cannot tell a quiet moment from visitors who do not get through.
-    silent = [application for application in traffic if application.has_dropped and not application.rate]
-    if silent and design.spec.edge.vip and not design.spec.sites and not await _can_connect(design.spec.edge.vip):
-        traffic = tuple(replace(application, is_unreachable=application in silent) for application in traffic)
+    # If requests have stopped, there may be no visitors, or the site may be unreachable. Connect to find out.
+    silent_applications = [application for application in traffic if application.has_dropped and not application.rate]
+    vip = design.spec.edge.vip
+    if silent_applications and vip and not design.spec.sites and not await _can_connect(vip):
+        traffic = tuple(
+            replace(application, is_unreachable=application in silent_applications) for application in traffic
+        )
     return traffic, gaps
 
 
@@ -165,7 +180,10 @@ async def _can_connect(address: str) -> bool:
 def _list_calls(
     design: Design, host: str, inspections: Mapping[Member, tuple[Inspection, ...]], now_s: float, onset_age_s: float
 ) -> dict[str, tuple[Call, float]]:
-    """Return the collectors for a host and their timeouts. The first word of a key names the subject."""
+    """Return the collectors for a host, each with its timeout.
+
+    The keys are "journal", "changes", "COMPONENT logs", and "COMPONENT INDEX" for each of a component's inspections.
+    """
     members, period = design.members_on(host), {"now_s": now_s, "onset_age_s": onset_age_s}
     calls = {
         f"{member.component} {index}": (inspection.collect, inspection.timeout_s)
@@ -191,7 +209,8 @@ def _list_calls(
 
 
 def _is_service_or_slice(unit: Unit) -> bool:
-    return unit.name.endswith((".service", ".slice")) and "@." not in unit.name
+    is_template_unit = "@." in unit.name
+    return unit.name.endswith((".service", ".slice")) and not is_template_unit
 
 
 async def _collect(
@@ -204,7 +223,11 @@ async def _collect(
             {"key": key, "collect": asdict(call), "timeout_s": timeout_s}
             for key, (call, timeout_s) in calls.get(host, {}).items()
         ]
-        return await agent.ask(wire, "observe", {"probes": probes, "max_parallel": _MAX_PARALLEL}) if probes else {}
+        return (
+            await agent.ask(wire, "observe", {"probes": probes, "max_parallel": _MAX_PARALLEL_COLLECTORS})
+            if probes
+            else {}
+        )
 
     answers, failures = await run_on_hosts(fleet, collect_on)
     gaps = [f"host {host} (no answer)" for host in fleet.unreachable if host in calls]
@@ -218,7 +241,7 @@ async def _collect(
     return answers, gaps
 
 
-def _map_owners(design: Design, host: str) -> dict[str, str]:
+def _map_names_to_components(design: Design, host: str) -> dict[str, str]:
     """Return the component of each of a host's members and units, by their names."""
     return {
         name: member.component
@@ -232,14 +255,16 @@ def _map_owners(design: Design, host: str) -> dict[str, str]:
 
 
 def _parse_logs(design: Design, host: str, answers: Data) -> Iterator[LogSummary]:
-    owners = _map_owners(design, host)
+    components_by_name = _map_names_to_components(design, host)
     for key, answer in answers.items():
-        for fields in answer["templates"] if key == "journal" or key.endswith(" logs") else ():
-            component = owners.get(fields["source"], "") if key == "journal" else key.split()[0]
+        if key != "journal" and not key.endswith(" logs"):
+            continue
+        for fields in answer["templates"]:
+            component = components_by_name.get(fields["source"], "") if key == "journal" else key.split()[0]
             yield LogSummary(host, component, **fields | {"severity": Severity(fields["severity"])})
 
 
 def _parse_changes(design: Design, host: str, answers: Data) -> Iterator[Change]:
-    owners = _map_owners(design, host)
+    components_by_name = _map_names_to_components(design, host)
     for kind, age_s, subject, description in answers.get("changes", {}).get("changes", ()):
-        yield Change(host, owners.get(subject, ""), kind, age_s, description)
+        yield Change(host, components_by_name.get(subject, ""), kind, age_s, description)

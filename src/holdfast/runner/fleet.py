@@ -60,11 +60,9 @@ async def connect_fleet(
     design: Design, connect: Connect, excluded_hosts: frozenset[str] = frozenset()
 ) -> AsyncIterator[Fleet]:
     """Connect in parallel to all hosts of a design except those in ``excluded_hosts``; disconnect after the block."""
-    fleet = Fleet(
-        *await _gather(
-            {host.name: connect(host.name) for host in design.spec.hosts if host.name not in excluded_hosts}
-        )
-    )
+    hosts = [host.name for host in design.spec.hosts if host.name not in excluded_hosts]
+    wires, unreachable = await _gather({host: connect(host) for host in hosts})
+    fleet = Fleet(wires, unreachable)
     try:
         yield fleet
     finally:
@@ -139,7 +137,7 @@ def claimed_units_and_ports(design: Design, host: str) -> Data:
 async def observe(
     design: Design, fleet: Fleet, only_members: frozenset[Member] | None = None
 ) -> dict[Member, Reading]:
-    """Probe the members and return their readings. The members of a host that does not answer are down.
+    """Probe the members and return their health readings. Members on a host that does not answer count as down.
 
     If ``only_members`` is given, only those members are probed, which saves CPU time on the servers. The probes have
     longer timeouts than in a `survey`, because decisions depend on the results.
@@ -288,6 +286,7 @@ def expected_backups(design: Design, excluded_hosts: frozenset[str]) -> set[str]
 
 
 def _inventories(design: Design, host: str, thorough: bool = False, folder: str = "") -> list[Inventory]:
+    """Return the commands that list the backups of a host's members, each with the parser for its output."""
     factories = (
         (member, design.components[member.component].backups.inventory) for member in design.members_on(host)
     )
@@ -299,6 +298,7 @@ def _inventories(design: Design, host: str, thorough: bool = False, folder: str 
 
 
 def _layer_name(design: Design, database: str) -> str:
+    """Return the layer of the component named ``database``, or that name itself if there is no such component."""
     return next((design.contexts[member].layer.name for member in design.members_of(database)), database)
 
 

@@ -1,4 +1,7 @@
-"""Health gates: wait until members are healthy, and keep reporting the reason for the wait."""
+"""Health gates: wait until members are healthy, and keep reporting the reason for the wait.
+
+A *member* is one component on one host. A *reading* is the result of its health probes.
+"""
 
 import asyncio
 import time
@@ -26,11 +29,11 @@ from holdfast.wire.base import WireError
 TIMEOUT_S = 180.0
 # Restarts and switchovers use RESTART_TIMEOUT_S instead. A switch to the other site uses SITE_SWITCH_TIMEOUT_S.
 RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
-# The pause between polls. Most members are back quickly, so FIRST_PAUSE_S applies during the first FAST_POLLING_S.
-PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
-# If a member stays unhealthy, the last LAST_LINES lines of its journal are shown, each cut to LINE_LENGTH characters.
-# The last SEARCHED_LINES lines are searched for an error.
-LAST_LINES, SEARCHED_LINES, LINE_LENGTH = 12, 1000, 500
+# The pause between polls. Most members are back quickly, so FAST_PAUSE_S applies during the first FAST_POLLING_S.
+PAUSE_S, FAST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
+# If a member stays unhealthy, the end of its journal is shown, and a longer part is searched for an error.
+SHOWN_LINES, SEARCHED_LINES, MAX_LINE_LENGTH = 12, 1000, 500
+JOURNAL_TIMEOUT_S = 30.0
 
 
 def unhealthy_members(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
@@ -109,7 +112,7 @@ async def wait_for(
         ctx.on_event(Event(text, is_progress=summary == last_summary))
         last_summary = summary
         polls_fast = time.monotonic() - started_s < FAST_POLLING_S and not members_receiving_copy(pending)
-        await asyncio.sleep(FIRST_PAUSE_S if polls_fast else PAUSE_S)
+        await asyncio.sleep(FAST_PAUSE_S if polls_fast else PAUSE_S)
 
 
 async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
@@ -220,27 +223,30 @@ def _describe_pending(pending: Mapping[Member, Reading]) -> str:
 
 
 def _describe_reading(reading: Reading) -> str:
-    return reading.reason or (f"{reading.role} only" if reading.role else str(reading.state))
+    if reading.reason:
+        return reading.reason
+    return f"{reading.role} only" if reading.role else str(reading.state)
 
 
 async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], headline: str) -> str:
-    texts = [f"{headline}: {_describe_pending(pending)}"]
+    texts = []
     for member in pending:
         log_lines = await _read_journal(ctx, member.host, _probed_units(ctx, member))
         excerpt = (
-            "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-LAST_LINES:]) or "(none)"
+            "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-SHOWN_LINES:]) or "(none)"
         )
         texts.append(f"last journal lines of {member.name}:\n{excerpt}")
         # Show the error separately, because the last lines often contain only the end of a stack trace.
         if error := _find_error_line(log_lines):
             texts.append(f"last error of {member.name}: {error}")
-    details = ctx.redact("\n".join(texts[1:]))
-    return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in details.split("\n"))))
+    details = ctx.redact("\n".join(texts))
+    detail_lines = (line[:MAX_LINE_LENGTH] for line in details.split("\n"))
+    return "\n".join((f"{headline}: {_describe_pending(pending)}", *detail_lines))
 
 
 async def fetch_last_error(ctx: RunContext, host: str, unit: str) -> str:
     """Return the journal line that best explains why a unit failed; "" if there is none."""
-    return ctx.redact(_find_error_line(await _read_journal(ctx, host, (unit,))))[:LINE_LENGTH]
+    return ctx.redact(_find_error_line(await _read_journal(ctx, host, (unit,))))[:MAX_LINE_LENGTH]
 
 
 def _find_error_line(log_lines: Iterable[LogLine]) -> str:
@@ -251,5 +257,5 @@ async def _read_journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> t
     """Return the last journal lines of the given units; empty if they cannot be read."""
     if units and (wire := ctx.fleet.wires.get(host)):
         with suppress(WireError):
-            return await search_journal(host, wire, LogQuery(units=units, limit=SEARCHED_LINES), 30.0)
+            return await search_journal(host, wire, LogQuery(units=units, limit=SEARCHED_LINES), JOURNAL_TIMEOUT_S)
     return ()

@@ -40,6 +40,7 @@ def journalctl_argv(query: LogQuery) -> Iterator[str]:
     """Yield the journalctl command line for a query."""
     yield from ("journalctl", "--quiet", "--no-pager", "--all", "--output=json", f"--output-fields={FIELDS}")
     yield from ("--reverse", f"--lines={query.limit}", *(f"--unit={unit}" for unit in query.units))
+    # The last level, debug, includes all lines and needs no filter.
     if query.level < len(LEVELS) - 1:
         yield f"--priority={query.level}"
     for option, moment in (("since", query.since), ("until", query.until)):

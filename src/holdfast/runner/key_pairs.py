@@ -14,7 +14,7 @@ from holdfast.wire.base import Wire
 
 TIMEOUT_S = 60.0
 # A host's keys go into the configuration of all other hosts, so accept only 32-byte keys in base64. The two padding
-# bits must be zero; otherwise the other hosts would reject their whole list of peers.
+# bits must be zero; otherwise WireGuard on the other hosts would reject its whole list of peers.
 _KEY = re.compile("[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 # A host has at most two keys: the one in use, and its successor during a rotation.
 MAX_KEYS = 2
@@ -69,6 +69,7 @@ def _refuse_duplicate_keys(keys_by_host: Mapping[str, Mapping[str, str]]) -> Non
 
 async def ensure_key_pairs(ctx: RunContext) -> RunContext:
     """Generate missing key pairs on all hosts, and return the context with the public keys. Raises RunError."""
+    # The command is told which hosts are unreachable, because they would not learn of a new key.
     absent_hosts = [host.name for host in ctx.design.spec.hosts if host.name not in ctx.fleet.wires]
     for host in ctx.fleet.wires:
         for pair in _key_pairs_on(ctx.design, host):
