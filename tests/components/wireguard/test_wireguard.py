@@ -119,7 +119,7 @@ def test_a_new_host_does_not_wait_for_those_that_are_left_out(
         monkeypatch.setattr(tunnel, name, tmp_path / name)
     tunnel.SETTINGS.write_text(mesh.keyed["b"].files[SETTINGS])
     tunnel.generate_keys(mesh.keyed["b"].left_out)
-    tunnel.greet()
+    tunnel.confirm_peers_reachable()
     assert tunnel.PEERS_REACHED_MARKER.exists()
 
 

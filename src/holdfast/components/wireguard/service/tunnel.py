@@ -1,4 +1,4 @@
-"""Manage this host's tunnel: wireguard-tunnel make|make-next|show|start|load|check|status|greet|switch|follow
+"""The program `wireguard-tunnel`, which manages this host's end of the tunnel. `SUBCOMMANDS` lists its subcommands.
 
 In WireGuard, an interface has only one private key, and a peer's address can be assigned to only one public key.
 During a key rotation, each peer is therefore listed twice: with its old key and with its new one. The peer's address
@@ -19,12 +19,14 @@ from holdfast.model.stored_keys import stored_keys
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
 KEY_FILE, NEXT_KEY_FILE, PEERS_REACHED_MARKER = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
-# This file lists the hosts that the latest apply leaves out. `generate_keys` writes it, and `greet` reads it.
+# This file lists the hosts that the latest `holdfast apply` skips. `generate_keys` writes it, and
+# `confirm_peers_reachable` reads it.
 SKIPPED_HOSTS_FILE = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
 # NAT routers and firewalls forget an idle UDP flow after 30 s, so this must be shorter. The keepalives also cause
-# the regular handshakes that `status` reports.
+# the regular handshakes that `print_status` reports.
 KEEPALIVE_S = 25
+# The size of the IPv4 and ICMP headers.
 PING_HEADERS_BYTES = 28
 
 # The Unix time of the last handshake, by public key. Keys without a handshake are omitted.
@@ -116,7 +118,7 @@ def _public_key(private_key_file: Path) -> str:
 
 
 def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
-    """Generate a private key in each missing file of ``paths``, and record the hosts that this apply leaves out."""
+    """Generate a private key in each missing file of ``paths``, and write `SKIPPED_HOSTS_FILE`."""
     files.replace(SKIPPED_HOSTS_FILE, " ".join(skipped_hosts))
     files.make_folder(FOLDER, 0o700)
     for path in paths:
@@ -124,7 +126,7 @@ def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
             files.replace(path, _run("wg", "genkey"), 0o600)
 
 
-def show() -> None:
+def print_public_keys() -> None:
     """Print the public keys, the current one first."""
     print(*(_public_key(path) for path in (KEY_FILE, NEXT_KEY_FILE) if path.exists()))
 
@@ -138,7 +140,7 @@ def configure(keepalive_all: bool = False) -> None:
 
 
 def _wg_set(settings: TunnelSettings, *arguments: str) -> None:
-    """Run ``wg set``. It is faster than `configure`, which matters because packets are lost during a key switch."""
+    """Run ``wg set``, which is faster than `configure`. Speed matters, as packets are lost during a key switch."""
     with locks.hold_lock(LOCK, COMMAND_TIMEOUT_S):
         _run("wg", "set", settings.interface, *arguments)
 
@@ -150,8 +152,8 @@ def load() -> None:
     """
     settings = _read_settings()
     name = settings.interface
-    attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
-    if not any(commands.run(argv, COMMAND_TIMEOUT_S).ok for argv in attempts):
+    exists = commands.run(("ip", "link", "show", name), COMMAND_TIMEOUT_S).ok
+    if not exists and not commands.run(("ip", "link", "add", name, "type", "wireguard"), COMMAND_TIMEOUT_S).ok:
         _run("wireguard-go", name)
     _run("ip", "address", "replace", f"{settings.host.address}/{settings.prefix_length}", "dev", name)
     _run("ip", "link", "set", name, "mtu", str(settings.mtu_bytes), "up")
@@ -184,9 +186,8 @@ def describe_difference(settings: TunnelSettings) -> str:
     if not _run("ip", "-oneline", "address", "show", "dev", name, "up", "to", address):
         return f"{name} is down, or lacks the address {address}"
     # The kernel drops routes when the interface goes down, and does not restore them.
-    if missing_routes := [
-        network for network in settings.routes if not _run("ip", "route", "show", network, "dev", name)
-    ]:
+    missing_routes = [network for network in settings.routes if not _run("ip", "route", "show", network, "dev", name)]
+    if missing_routes:
         return f"{name} lacks the route to {missing_routes[0]}, the other site"
     return ""
 
@@ -197,7 +198,7 @@ def check() -> None:
         raise HostError(problem)
 
 
-def status() -> None:
+def print_status() -> None:
     """Print as JSON any difference from the settings, and the age in seconds of each peer's last handshake."""
     settings = _read_settings()
     handshakes, now_s = _read_handshakes(settings), int(time.time())
@@ -226,24 +227,24 @@ def wait_for_peers(skipped_hosts: Sequence[str] = ()) -> None:
     )
 
 
-def greet() -> None:
-    """Wait for an answer from every peer that this apply includes, and record the success."""
+def confirm_peers_reachable() -> None:
+    """Wait for an answer from every peer that is not in `SKIPPED_HOSTS_FILE`, and record the success."""
     wait_for_peers(SKIPPED_HOSTS_FILE.read_text().split())
     files.replace(PEERS_REACHED_MARKER, "")
 
 
-def switch() -> None:
+def switch_to_next_key() -> None:
     """Replace the private key with the next one, and wait until all peers accept it."""
     files.move(NEXT_KEY_FILE, KEY_FILE)
     _wg_set(_read_settings(), "private-key", str(KEY_FILE))
     wait_for_peers()
 
 
-def follow() -> None:
+def follow_peer_key_changes() -> None:
     """Move each peer's address to its new key once that key completes a handshake, until all have moved."""
     settings = _read_settings()
     addresses_by_new_key = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
-    # No timeout, because a rotation may be interrupted indefinitely.
+    # There is no timeout, because an interrupted rotation may be resumed at any later time.
     for _ in waiting.polls(waiting.FOREVER, FOLLOW_INTERVAL_S):
         for key in addresses_by_new_key.keys() & _read_handshakes(settings).keys():
             address = addresses_by_new_key.pop(key)
@@ -252,14 +253,21 @@ def follow() -> None:
             return
 
 
-VERBS: Mapping[str, Callable[[], None]] = {
+SUBCOMMANDS: Mapping[str, Callable[[], None]] = {
     "make": lambda: generate_keys(sys.argv[2:], KEY_FILE),
     "make-next": lambda: generate_keys(sys.argv[2:], KEY_FILE, NEXT_KEY_FILE),
-    **{verb.__name__: verb for verb in (show, start, load, check, status, greet, switch, follow)},
+    "show": print_public_keys,
+    "start": start,
+    "load": load,
+    "check": check,
+    "status": print_status,
+    "greet": confirm_peers_reachable,
+    "switch": switch_to_next_key,
+    "follow": follow_peer_key_changes,
 }
 
 if __name__ == "__main__":
     try:
-        VERBS[sys.argv[1]]()
+        SUBCOMMANDS[sys.argv[1]]()
     except (HostError, OSError) as error:
         sys.exit(str(error))
