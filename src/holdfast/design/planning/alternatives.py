@@ -1,6 +1,6 @@
 """Compare ways to run the application: failures survived, cost, labour, and goals missed.
 
-A cluster's outage times come from the failure model. Those of the other alternatives are rules of thumb.
+A cluster's outage times are computed by `design/failures.py`. Those of the other alternatives are rules of thumb.
 The *entry* of a site routes visitors to its servers. It is a floating address, a load balancer, or DNS failover.
 """
 
@@ -56,7 +56,8 @@ MANUAL_RESPONSE_S = {
 WEB_HOST_OUTAGE_S, MANAGED_OUTAGE_S, DNS_OUTAGE_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_S_PER_GB = 2 * HOUR_S, 40.0
-# Moving in live pauses writes for seconds. With a dump, the site is closed until DNS has switched, too.
+# Migrating an existing website by replication pauses writes for LIVE_MOVE_S. A migration by dump closes the website
+# for the time of the import, plus DNS_SWITCH_S.
 LIVE_MOVE_S, DNS_SWITCH_S = 10.0, 15 * MINUTE_S
 # The limits of shared hosting for one website, and the largest disk of a VPS.
 SHARED_PROCESSORS, SHARED_GB, MAX_VPS_DISK_GB = 2, 50, 600
@@ -81,9 +82,10 @@ def _design_from_text(text: str) -> Design:
 def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alternative | None:
     """Evaluate a design as an alternative; return None if no server class is large enough for it."""
     main_site, *standby_sites = design.spec.by_site
-    count, response_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
+    host_count, response_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
+    # None means that all data is lost.
     data_loss: Loss | None = Loss.SECONDS
-    if count > 1:
+    if host_count > 1:
         outage_s = _longest_outage_s(answers, design.at_main_site())
         if main_site.promises.durability is not Durability.PERFORMANCE and len(main_site.hosts_of("database")) != 1:
             data_loss = Loss.NEVER
@@ -92,10 +94,10 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     else:
         outage_s = response_s + _rebuild_s(answers)
         data_loss = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
-    has_failover = count > 1 and not isinf(outage_s)
+    has_failover = host_count > 1 and not isinf(outage_s)
     if not (sizes := size_servers(answers, prices, _host_duties(main_site), hosts_down=int(has_failover))):
         return None
-    name = f"cluster of {count}" if count > 1 else "single server"
+    name = f"cluster of {host_count}" if host_count > 1 else "single server"
     site_downtime_s = SITE_DOWNTIME_S[answers.hosting]
     if standby_sites:
         if not (standby_sizes := size_servers(answers, prices, _host_duties(standby_sites[0]), hosts_down=0)):
@@ -107,6 +109,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
         answers, prices, sizes, entry_count=sum(len(site.hosts) > 1 for site in design.spec.by_site)
     )
     updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if has_failover else REBOOT_S)
+    # An outage that lasts until the server is repaired is counted as one day.
     downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
     # The monthly work is 2 hours, plus 1 hour for failover, 1 for every two servers, 3 for a standby site, and 1 for
     # every three applications.
@@ -120,8 +123,8 @@ def _longest_outage_s(answers: Answers, design: Design) -> float:
     """Return the longest outage after any one server fails; infinite if it lasts until that server is back."""
     spec = design.spec
     # In two cases the design does not show how long visitors are routed to a failed server, so `entry_failover_s`
-    # estimates that time. One is failover by DNS, which a cluster file cannot describe. The other is a design with
-    # the lab's floating address, which is only a placeholder for the real entry.
+    # estimates that time. One case is failover by DNS, which a cluster file cannot describe. The other is a design
+    # whose floating address is LAB_VIP, which is only a placeholder until the real servers are known.
     uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.edge.vip or spec.edge.is_behind_balancer)
     is_entry_estimated = uses_dns_failover or spec.edge.vip == LAB_VIP
     ignored_edges = {layer.engine for layer in spec.of_kind("edge") if uses_dns_failover}
@@ -140,7 +143,7 @@ def _rebuild_s(answers: Answers) -> float:
 
 
 def move_outage_s(answers: Answers) -> float:
-    """Return how long moving in interrupts the site. Uploads do not count, because they are copied beforehand."""
+    """Return the outage while an existing website is migrated. Uploads add nothing, as they are copied beforehand."""
     if answers.origin is Origin.HOSTED and answers.databases:
         return DNS_SWITCH_S + answers.data_gb * max(database.dump_s_per_gb for database in answers.databases)
     return LIVE_MOVE_S if answers.origin is Origin.SERVER and answers.databases else 0
@@ -149,9 +152,11 @@ def move_outage_s(answers: Answers) -> float:
 @cache
 def entry_failover_s(hosting: Hosting) -> float:
     """Return how long visitors are still routed to a failed server."""
-    if hosting in (Hosting.OWN, Hosting.VPS):
-        return DNS_OUTAGE_S if hosting is Hosting.VPS else 0
-    # Ask the failure model about a minimal cluster behind the provider's floating address or load balancer.
+    if hosting is Hosting.OWN:
+        return 0
+    if hosting is Hosting.VPS:
+        return DNS_OUTAGE_S
+    # Simulate the failure of host "a" in a minimal cluster behind the provider's floating address or load balancer.
     servers = replace(lab_servers(MIN_SERVERS), vip="198.51.100.100" if hosting.provider else "")
     design = sketch_design(interpret_answers({"database": "none", "uploads": "none", "hosting": hosting}), servers)
     return cost_of(design, Failure("a", frozenset({"a"}))).longest_impact_s
@@ -161,7 +166,10 @@ def _host_duties(spec: Spec) -> list[Duties]:
     """Return, for each host of one site, the kinds of layers that run on it."""
     hosts_by_kind = {kind: spec.hosts_of(kind) for kind in ("app", "database")}
     hosts_by_kind["files"] = spec.hosts_of("files") or hosts_by_kind["app"]
-    hosts_by_kind |= {kind: spec.choose_pair(hosts) for kind in ("logs", "metrics") if (hosts := spec.hosts_of(kind))}
+    for kind in ("logs", "metrics"):
+        # Only two of the layer's hosts store its data.
+        if layer_hosts := spec.hosts_of(kind):
+            hosts_by_kind[kind] = spec.choose_pair(layer_hosts)
     hosts_by_kind["backup"] = tuple(
         repository.host for layer in spec.of_kind("backup") if layer.hosts for repository in repositories(spec, layer)
     )
@@ -182,8 +190,8 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         downtime_s = (
             FAILURES_PER_YEAR * WEB_HOST_OUTAGE_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
         )
-        hours = 1 + answers.app_count // 4
-        alternative = Alternative(name, sizes, costs, WEB_HOST_OUTAGE_S, downtime_s, Loss.DAY, hours)
+        labour_hours = 1 + answers.app_count // 4
+        alternative = Alternative(name, sizes, costs, WEB_HOST_OUTAGE_S, downtime_s, Loss.DAY, labour_hours)
         yield replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_server_count(answers)
     if has_database:
@@ -197,8 +205,8 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
             + UPDATES_PER_YEAR * MINUTE_S
             + SITE_DOWNTIME_S[cloud_answers.hosting]
         )
-        hours = 3 + answers.app_count // 2
-        alternative = Alternative(name, sizes, costs, MANAGED_OUTAGE_S, downtime_s, Loss.NEVER, hours)
+        labour_hours = 3 + answers.app_count // 2
+        alternative = Alternative(name, sizes, costs, MANAGED_OUTAGE_S, downtime_s, Loss.NEVER, labour_hours)
         yield replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
 
 
@@ -209,8 +217,11 @@ def app_server_count(answers: Answers) -> int:
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
     """Return the monthly price of the cheapest server and its disk, without other costs such as off-site backups."""
-    size = ServerGroup(1, "", min(prices.servers, key=lambda server: server.price), Hardware(0, 0, MIN_DISK_GB))
-    return sum(price for item, price in _monthly_costs(answers, prices, [size], 0) if item in ("servers", "disks"))
+    cheapest_server = min(prices.servers, key=lambda server: server.price)
+    need = Hardware(processors=0, memory_gb=0, disk_gb=MIN_DISK_GB)
+    group = ServerGroup(count=1, role="", server=cheapest_server, need=need)
+    costs = _monthly_costs(answers, prices, [group], entry_count=0)
+    return sum(price for item, price in costs if item in ("servers", "disks"))
 
 
 def _monthly_costs(
@@ -234,6 +245,7 @@ def _monthly_costs(
             servers_needing_disks.append(size)
         elif existing_size and size.need.disk_gb > existing_size.disk_gb:
             servers_needing_disks.append(size)
+    # A disk that is too large for a VPS needs a dedicated server, whose price is then the minimum rent.
     dedicated_price = prices.dedicated if hosting is Hosting.VPS else 0
     rents = (
         max(size.server.price, dedicated_price if size.need.disk_gb > MAX_VPS_DISK_GB else 0) for size in new_servers
@@ -256,6 +268,7 @@ def _monthly_costs(
 
 
 def _missed_goals(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
+    """Yield the question's key and a reason for each of the user's goals that an alternative misses."""
     if alternative.outage_s > answers.outage_s:
         duration = "until that server is back"
         if not isinf(alternative.outage_s):
@@ -268,9 +281,8 @@ def _missed_goals(alternative: Alternative, answers: Answers, prices: Prices) ->
         downtime, limit = format_rough_duration(downtime_s), format_rough_duration(answers.downtime_s)
         period = "in the year of the move" if move_s > LIVE_MOVE_S else "a year"
         yield "downtime", f"it would be down for about {downtime} {period}, and your limit is {limit}"
-    if answers.has_data and (
-        not alternative.data_loss or list(Loss).index(alternative.data_loss) < list(Loss).index(answers.loss)
-    ):
+    worst_first = [None, *Loss]
+    if answers.has_data and worst_first.index(alternative.data_loss) < worst_first.index(answers.loss):
         yield "loss", f"a dead server may lose {'the latest changes' if alternative.data_loss else 'all data'}"
     if answers.second_place is SecondPlace.STANDBY and not any("standby" in size.role for size in alternative.sizes):
         yield "second_place", "it has no second site that can take over"

@@ -1,7 +1,8 @@
 """The parsed answers to `holdfast init`, which describe what a business needs.
 
 Each member of a `Choice` below has a name and a description, which the menu shows. The words after a colon in the
-description are examples. The user can type an example instead of the name.
+description are examples. The user can type an example instead of the name. A description that begins with the colon
+consists only of examples.
 """
 
 from collections.abc import Mapping
@@ -104,7 +105,7 @@ class Storage(Choice):
 
 
 class Origin(Choice):
-    """Where the site runs today, which decides how its data moves in."""
+    """Where the site runs today, which determines how its data is migrated."""
 
     SERVER = "server", "you are root there over SSH, so the data moves live: SSH, root, VPS, own server"
     HOSTED = "hosted", "you can only get a dump: shared hosting, managed hosting, web space, dump"
@@ -112,7 +113,7 @@ class Origin(Choice):
 
 
 class SecondPlace(Choice):
-    """The purpose of a second location."""
+    """What the user wants at a second location, in case the first is destroyed."""
 
     BACKUPS = "backups", ": backup, off-site backups"
     STANDBY = "standby", "also servers that can take over: second site"
@@ -190,8 +191,11 @@ class Answers:
     unused_parts: tuple[tuple[str, str], ...] = ()
 
     def __str__(self) -> str:
-        names = ((str(app).replace("other", "unnamed software"), app.database) for app in self.apps)
-        return ", ".join(f"{name} with {database}" if database.engine else name for name, database in names)
+        descriptions = []
+        for app in self.apps:
+            name = str(app).replace("other", "unnamed software")
+            descriptions.append(f"{name} with {app.database}" if app.database.engine else name)
+        return ", ".join(descriptions)
 
     def caches(self, app: App) -> list[str]:
         """Return the names of the cache layers that an application uses. PHP needs a cache for its sessions."""

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple, Self
 from holdfast.design.planning.units import NEGATION, normalize_answer
 from holdfast.model.fields import FieldError, quote_input
 
-# Maps each choice to its description. The user selects a choice by one of its names. These are `str(choice)` and the
-# comma-separated examples that follow a colon in its description.
+# Maps each choice to its description. The user selects a choice by one of its names. The names of a choice are
+# `str(choice)` and the comma-separated examples that follow a colon in its description.
 Menu = Mapping[Any, str]
 # Maps a choice to the broader choices that it overrides, if an answer names both. For example, "part-time admin"
 # selects "part-time", although "admin" is a name of the choice "administrator".
@@ -81,7 +81,8 @@ def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
 
     Raises FieldError if the text is ambiguous or contains a negation, or if there is no choice to return.
     """
-    phrase, quantity = re.sub("^(an?|our|my|the) ", "", text), 1
+    phrase = re.sub("^(an?|our|my|the) ", "", text)
+    quantity = 1
     # Turn "moodle x 2" into "2 moodle", and split off the count. The number in "10 year old php" is not a count.
     phrase = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", phrase)
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
@@ -92,16 +93,20 @@ def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
     overridden = {name for choice in matches for name in _OVERRIDES.get(str(choice), ())}
     choices = [choice for choice in matches if str(choice) not in overridden]
     if len(choices) == 1 and not re.search(NEGATION, rest):
-        name, broader_names = matches[choices[0]], [matches[choice] for choice in matches if choice not in choices]
-        rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
+        name = matches[choices[0]]
+        unused_words = [matches[choice] for choice in matches if choice not in choices]
+        if not re.fullmatch(_FILLER, rest):
+            unused_words.append(rest)
+        rest = " ".join(unused_words)
+        # A bare version number would mean nothing to the user, so it is reported with the name: "PHP 8".
         is_version = re.fullmatch("[0-9.]+", rest)
         return Pick(choices[0], name, quantity, f"{name} {rest}" if is_version else rest)
     if fallback and not matches and re.search("[a-z]", phrase):
-        return Pick(fallback, "", 1, text)
+        return Pick(fallback, name="", quantity=1, rest=text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
-    problem = (
-        f"names several choices ({', '.join(map(str, choices))})" if choices[1:] else "is not one of the choices"
-    )
+    problem = "is not one of the choices"
+    if len(choices) > 1:
+        problem = f"names several choices ({', '.join(map(str, choices))})"
     raise FieldError(f"{quote_input(text)} {problem}", hint)
 
 
@@ -117,7 +122,7 @@ def find_choices(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
         if name
     }
     matches: dict[Any, str] = {}
-    # This quick test saves compiling a pattern for every name.
+    # To avoid compiling a pattern for every name, skip the names whose first two letters are not in the text.
     candidates = [name for name in choice_by_name if name[:2].lower() in text]
     for name in sorted(candidates, key=len, reverse=True):
         pattern = "[ _-]".join(map(re.escape, re.split("[ -]", normalize_answer(name))))

@@ -31,6 +31,7 @@ TOKEN_FILE = "provider.token"  # noqa: S105 (a file name, not a token)
 DEFAULT_ANSWERS = interpret_answers({"software": "python", "uploads": "none", "hosting": "own"})
 # The source folder for each `Software.sample`, in a cluster with one application. The default is the sample's name.
 _APP_FOLDERS = {"python": "app", "php": "site", "static": "site"}
+# The start of the comment in which `add_stamp` writes the file's checksum.
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
 
@@ -68,7 +69,7 @@ class Servers:
 
     @property
     def in_lab(self) -> bool:
-        """Whether these are the lab machines that are used when no servers are named."""
+        """Whether these are the local test machines (the lab) that are used if the user names no servers."""
         return self == lab_servers(len(self.hosts), len(self.standby))
 
     @property
@@ -105,10 +106,11 @@ def lab_servers(count: int, standby: int = 0) -> Servers:
 def app_folders(answers: Answers) -> dict[str, App]:
     """Return the applications, keyed by folder name."""
     apps = [app for app in answers.apps for _ in range(app.count)]
-    names = [slugify(app.name.split()[-1] if app.software.has_fixed_needs else app.name) for app in apps]
     if len(apps) == 1:
         sample = apps[0].software.sample
         return {_APP_FOLDERS.get(sample, sample): apps[0]}
+    # A name such as "WordPress with WooCommerce" is shortened to its last word.
+    names = [slugify(app.name.split()[-1] if app.software.has_fixed_needs else app.name) for app in apps]
     folders = {}
     for index, name in enumerate(names):
         number = names[: index + 1].count(name)
@@ -129,10 +131,12 @@ def first_file(
     ``layers`` is the text of all layers but the edge. By default they follow from the answers.
     ``edge_options`` are further options of the edge, each as "key: value".
     """
-    load, count = estimate_load(answers), len(servers.hosts)
+    load, host_count = estimate_load(answers), len(servers.hosts)
+    needs_second_copy = answers.loss is Loss.NEVER and host_count > 1
     # The first database layer must be called "database", because drills measure the layer of that name.
     databases = {
-        database: slugify(database.name) if index else "database" for index, database in enumerate(answers.databases)
+        database: "database" if index == 0 else slugify(database.name)
+        for index, database in enumerate(answers.databases)
     }
     placement = place_layers(servers, bool(databases))
     text = render(
@@ -156,7 +160,7 @@ def first_file(
         standby_vip=f", vip: {_LAB_STANDBY_PREFIX}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,
         # Waiting for a replica costs so little that the durability "performance" is never planned.
-        durability=Durability.PROTECTION if answers.loss is Loss.NEVER and count > 1 else Durability.AVAILABILITY,
+        durability=Durability.PROTECTION if needs_second_copy else Durability.AVAILABILITY,
     )
     return _resolve_layer_clashes(text) if answers.app_count > 1 else text
 
@@ -170,17 +174,19 @@ def _resolve_layer_clashes(text: str) -> str:
         spec_of(text)
     except SpecError as error:
         # The error for a clash says "the same", and points to the line that begins the layer.
-        keys = {text.splitlines()[problem.line - 1] for problem in error.problems if "the same" in problem.message}
-        if key := max((line for line in keys if line.endswith(":")), default=""):
-            renamed_key = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
-            return _resolve_layer_clashes(text.replace(f"\n{key}\n", f"\n{renamed_key}\n"))
+        lines = text.splitlines()
+        clashing_lines = {lines[problem.line - 1] for problem in error.problems if "the same" in problem.message}
+        if layer_line := max((line for line in clashing_lines if line.endswith(":")), default=""):
+            # Append "b" to the layer's name, which changes its hash.
+            renamed_line = f"{layer_line.removesuffix(':')}b:\n    # The b avoids a clash of port numbers."
+            return _resolve_layer_clashes(text.replace(f"\n{layer_line}\n", f"\n{renamed_line}\n"))
     return text
 
 
 def place_layers(servers: Servers, has_database: bool) -> dict[str, list[str]]:
     """Return the `hosts` option for each kind of layer; an empty list means all hosts.
 
-    With more than five servers, the database gets three of them to itself, as more replicas would only load the
+    With more than five servers, the database gets three dedicated servers. More replicas would only add load on the
     leader. With four servers, the database runs on three, because four copies tolerate no more failures than three.
     """
     hosts_by_kind: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}

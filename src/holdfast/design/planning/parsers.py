@@ -50,7 +50,12 @@ class Traffic:
     def __str__(self) -> str:
         period = units.format_rough_duration(self.period_s)
         period_names = {"1 s": "a second", "1 hour": "an hour", "7 days": "a week", "30 days": "a month"}
-        period = period_names.get(period, f"a {period[2:]}" if period.startswith("1 ") else f"in {period}")
+        if period in period_names:
+            period = period_names[period]
+        elif period.startswith("1 "):
+            period = f"a {period.removeprefix('1 ')}"
+        else:
+            period = f"in {period}"
         return f"{self.count:,.15g} {self.unit}" + ("" if self.unit is TrafficUnit.ONLINE else f" {period}")
 
 
@@ -83,8 +88,8 @@ class Hardware:
 
 
 MAX_SERVERS = 30
-# A peak without a unit is read as a multiple of the usual traffic. It is rejected if it exceeds this limit, because
-# it is then more likely to be a count of orders.
+# A peak without a unit is read as a multiple of the usual traffic. A number above this limit is rejected, because
+# the user more likely means a count of orders.
 MAX_BARE_PEAK = 50
 _PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
 _COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
@@ -112,8 +117,10 @@ def parse_quantity(parse: Callable[[str], Any], text: str) -> tuple[Any, str]:
     For a range, such as "5 to 10 GB", the upper end is used. The surrounding text is ignored later, so it must not
     contain anything that could change the meaning: a number, a unit, a period, a comparison or a negation.
     """
+    # Remove the lower end of a range.
     text = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1)
-    # In "50 users, 200 orders a day", the number of people is skipped, because the rate is more informative.
+    # Find a prefix that may be skipped: words before the number, or a count of people that precedes a rate, as in
+    # "50 users, 200 orders a day". The rate is more informative than the count.
     prefix_match = re.match(rf"(?:{NUMBER} {_PEOPLE}[,;] )?([a-z ,:]+ )?(?=[$€£]?[0-9])", text)
     prefixes = [""]
     if prefix_match and not re.search(_QUALIFIER, prefix_match[1] or ""):
@@ -140,16 +147,23 @@ def extract_hardware(text: str) -> tuple[Hardware | None, str]:
     pattern = (
         r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors?|([gt]b)(?: (?:of|ram|memory|disks?|ssd|nvme))*)\b"
     )
-    cores = [parse_number(count) for count, unit in re.findall(pattern, text) if not unit]
-    sizes = sorted(parse_data_gb(count + unit.lower()) for count, unit in re.findall(pattern, text) if unit)
-    if len(cores) == 1 and len(sizes) == 2:
-        return Hardware(cores[0], *sizes), re.sub(rf"{pattern}|\b(each|with|and)\b|[,;/]", "", text)
-    return None, text if "(" in text else re.sub(f"{pattern}.*", r"(\g<0>)", text)
+    # Each match is a number and its unit. The unit is "GB" or "TB" for a size, and "" for a count of processors.
+    quantities = re.findall(pattern, text)
+    processor_counts = [parse_number(number) for number, unit in quantities if not unit]
+    sizes_gb = [parse_data_gb(number + unit.lower()) for number, unit in quantities if unit]
+    if len(processor_counts) == 1 and len(sizes_gb) == 2:
+        hardware = Hardware(processor_counts[0], memory_gb=min(sizes_gb), disk_gb=max(sizes_gb))
+        return hardware, re.sub(rf"{pattern}|\b(each|with|and)\b|[,;/]", "", text)
+    if "(" in text:
+        return None, text
+    return None, re.sub(f"{pattern}.*", r"(\g<0>)", text)
 
 
 def parse_traffic(text: str) -> Traffic:
     """Parse a rate of visits, orders, pages or requests, or a number of concurrent users."""
-    expanded_text = re.sub(" ?rps$", " requests/s", re.sub(_NO_TRAFFIC, "10 visits a day", text))
+    # "No traffic" is planned as very little traffic.
+    expanded_text = re.sub(_NO_TRAFFIC, "10 visits a day", text)
+    expanded_text = re.sub(" ?rps$", " requests/s", expanded_text)
     # Move the period to the end: "300 daily users" becomes "300 users daily".
     quantity_text, period_s = split_period(re.sub(r" (daily|monthly)( .+)", r"\2 \1", expanded_text))
     for unit, pattern in _TRAFFIC_UNIT_PATTERNS.items():
@@ -209,8 +223,11 @@ def parse_downtime_s(text: str) -> float:
         return inf
     if text == "none":
         raise FieldError("'none' can be read in two ways", "write `no goal` or `100 %`")
-    if match := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", re.sub("^(99[.,0-9]*)$", r"\1%", text)):
-        return round((1 - _check_range(float(match[1].replace(",", ".")), 50, 100, " %") / 100) * YEAR_S, 3)
+    # A bare number such as 99.9 is taken to be a percentage.
+    percent_text = re.sub("^(99[.,0-9]*)$", r"\1%", text)
+    if match := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", percent_text):
+        availability_percent = _check_range(float(match[1].replace(",", ".")), 50, 100, " %")
+        return round((1 - availability_percent / 100) * YEAR_S, 3)
     quantity_text, period_s = split_period(text)
     return parse_duration_s(quantity_text) * (YEAR_S / (period_s or YEAR_S))
 
@@ -222,6 +239,7 @@ def parse_budget(text: str) -> Money | None:
     # A one-time budget is spread over five years, the lifetime of a server.
     quantity_text, period_s = split_period(re.sub("(once|one-off|one-time)$", "in 5 years", text))
     currency_pattern = "|".join(map(re.escape, _CURRENCIES))
+    # The currency may come before the number (group 1) or after it (group 3), but not in both places.
     match = re.fullmatch(f"({currency_pattern})? ?({NUMBER}) ?(?(1)|({currency_pattern})?)", quantity_text)
     if not match:
         raise unclear_error(text)
@@ -249,9 +267,8 @@ def parse_horizon_s(text: str) -> float:
 
 def parse_page_ms(text: str) -> float:
     """Parse the processor time per page; a bare number is in ms."""
-    return _check_range(
-        parse_number(text) if text[-1:].isdigit() else parse_duration_s(text) * 1000, 0.1, 60_000, " ms"
-    )
+    page_ms = parse_number(text) if text[-1:].isdigit() else parse_duration_s(text) * 1000
+    return _check_range(page_ms, 0.1, 60_000, " ms")
 
 
 def _check_range(value: float, minimum: float, maximum: float, unit: str = "") -> float:

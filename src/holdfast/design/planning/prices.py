@@ -17,10 +17,11 @@ from holdfast.model.fields import Section
 from holdfast.model.templates import render
 
 PRICES_FILE = "prices.yaml"
+# The text of the built-in price table.
 PRICES = render(__package__, "prices.yaml.j2")
 # Entries that a table may omit; they default to the built-in prices.
 _OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
-_DOT_HINT = "write it without the dot, or with two decimals"
+_AMBIGUOUS_PRICE_HINT = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
 
@@ -78,10 +79,12 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     prices, field_errors = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
     errors = [*locate_problems(text, file, field_errors)]
     for line_number, line in enumerate(text.splitlines(), start=1):
-        # To YAML, 1.200 is 1.2; to many people it is 1200.
+        # Reject a price such as 1.200. YAML reads it as 1.2, but in many countries it means 1200.
         if price := re.search(r"(?<= )[1-9][0-9]{0,2}\.[0-9]{3}\b", line.partition("#")[0]):
             errors.append(
-                LocatedError(file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _DOT_HINT)
+                LocatedError(
+                    file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _AMBIGUOUS_PRICE_HINT
+                )
             )
     if prices is None or errors:
         raise SpecError(errors)

@@ -7,6 +7,7 @@ from holdfast.design.planning.parsers import Hardware
 from holdfast.design.planning.prices import Prices, ServerClass
 from holdfast.design.planning.units import HOUR_S
 
+# Pairs of an item, such as "disks", and its monthly price.
 Costs = tuple[tuple[str, int], ...]
 
 
@@ -41,7 +42,8 @@ class ServerGroup:
     need: Hardware
 
     def __str__(self) -> str:
-        servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))
+        noun = "servers" if self.count > 1 else "server"
+        servers = f"{self.count} {self.role} {noun}" if self.role else f"{self.count} {noun}"
         hardware = f"{self.server.processors} processors, {self.server.memory_gb} GB of memory"
         return f"{servers} with {hardware} and {self.need.disk_gb:,} GB of disk"
 
@@ -50,11 +52,12 @@ class ServerGroup:
 class Alternative:
     """One way to run the application.
 
-    - ``costs``: (item, monthly price) pairs.
+    - ``sizes``: the servers that are needed, in groups of the same size.
     - ``outage_s``: the outage after one server fails; infinite if it lasts until that server is back.
     - ``downtime_s``: the total downtime in a typical year, including outages of the whole site.
     - ``data_loss``: how much data a server's failure may destroy; None if it destroys all data.
     - ``labour_hours``: the hours of work per month.
+    - ``by_holdfast``: whether Holdfast manages the servers, rather than a hosting company.
     - ``missed_goals``: the goals that are not met, as (question key, reason).
     """
 
@@ -78,7 +81,7 @@ class Alternative:
         return self.monthly_price + self.labour_hours * prices.hour
 
     def has_little_margin(self, answers: Answers) -> bool:
-        """Return whether a manual repair would miss the outage goal if it took 50 % longer, as repairs often do.
+        """Return whether a manual repair would miss the outage goal if it took 50 % longer than estimated.
 
         An outage of an hour or more is taken to be a manual repair.
         """

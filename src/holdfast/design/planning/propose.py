@@ -29,7 +29,7 @@ from holdfast.design.planning.size import estimate_load, processors_needed
 def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None = None) -> tuple[Proposal, str]:
     """Return the proposal and the text of its cluster file, which is "" if Holdfast does not fit.
 
-    Without ``servers``, propose the cheapest cluster that meets the goals, on lab machines.
+    Without ``servers``, propose the cheapest cluster that meets the goals, with the addresses of local test machines.
     Raises UsageError if the servers contradict the answers, and SpecError if they cannot form a cluster.
     """
     if servers:
@@ -50,7 +50,7 @@ def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
     """Return the proposal for an existing design's hosts and layers. The answer `servers` is ignored."""
     answers = replace(answers, servers=0)
     proposal = _evaluate_design(answers, prices, design)
-    # The proposal has already compared the budget with the price of this design.
+    # Skip the general refusal about the budget: `_evaluate_design` has compared the budget with this design's price.
     refusals = (refusal for refusal in verdict.deal_breakers(answers, prices) if refusal.key != "budget")
     return replace(proposal, refusals=(*refusals, *verdict.mismatches(answers, design.spec), *proposal.refusals))
 
@@ -58,8 +58,10 @@ def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
 def _list_candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alternative]]:
     """Yield the clusters worth comparing. A standby site, if requested, gets as few servers as possible."""
     counts = {1, MIN_SERVERS, SERVERS_FOR_TWO_FAILURES, answers.servers or 1}
-    if (needed_processors := processors_needed(answers, estimate_load(answers))) > MIN_SERVERS:
-        # Four servers survive no more failures than three, but each of them may be one size smaller.
+    needed_processors = processors_needed(answers, estimate_load(answers))
+    if needed_processors / MIN_SERVERS > 1:
+        # Each server needs more than one processor, so consider a fourth server. Four servers survive no more
+        # failures than three, but each of them may be one size smaller.
         counts.add(MIN_SERVERS + 1)
     if needed_processors > MAX_APP_PROCESSORS:
         database_servers = MIN_SERVERS if answers.databases else 0
@@ -85,7 +87,8 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
 
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
         servers, alternative = candidate
-        missed_goals, is_single = dict(alternative.missed_goals).keys(), len(servers.hosts) == 1
+        missed_goals = {key for key, _reason in alternative.missed_goals}
+        is_single = len(servers.hosts) == 1
         # A single server is avoided if it misses a goal other than the budget, or if the user already has enough
         # servers for a cluster.
         is_unsuitable_single_server = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
@@ -99,12 +102,15 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
         )
 
     eligible_candidates = (
-        candidate
-        for candidate in _list_candidates(answers, prices)
-        if answers.servers in (0, len(candidate[0].hosts))
+        (servers, alternative)
+        for servers, alternative in _list_candidates(answers, prices)
+        if not answers.servers or len(servers.hosts) == answers.servers
     )
-    best = min(eligible_candidates, key=rank, default=None)
-    return best[0] if best else lab_servers(answers.servers or MIN_SERVERS)
+    best_candidate = min(eligible_candidates, key=rank, default=None)
+    if best_candidate is None:
+        return lab_servers(answers.servers or MIN_SERVERS)
+    best_servers, _ = best_candidate
+    return best_servers
 
 
 def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Proposal:

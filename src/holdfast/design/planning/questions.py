@@ -18,6 +18,7 @@ class Question:
     accepts any text.
 
     - ``default``: the default answer; "" if that is derived from other answers.
+    - ``examples``: sample answers, separated by semicolons.
     - ``unit``: the suffix, such as "_gb", that turns the question's key into the name of its field in `Answers`.
     """
 
@@ -33,9 +34,9 @@ _TRUST_MENU = {
     "yes": "all owners accept that: same owner, all ours",
     "no": "they must be isolated: different clients",
 }
-_TRAFFIC = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 users at once"
-_PEAK = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 users at once"
-_MACHINES = "2; 3 with 8 cores, 32 GB, 2 TB"
+_TRAFFIC_EXAMPLES = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 users at once"
+_PEAK_EXAMPLES = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 users at once"
+_MACHINE_EXAMPLES = "2; 3 with 8 cores, 32 GB, 2 TB"
 QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
     "database": Question("Which database, not counting caches? Name one, or one per application.", menu=DATABASES),
@@ -45,7 +46,7 @@ QUESTIONS = {
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),
     "existing": Question(
-        "How many machines do you already have, of what size?", "none", _MACHINES, parsers.parse_server_count
+        "How many machines do you already have, of what size?", "none", _MACHINE_EXAMPLES, parsers.parse_server_count
     ),
     "budget": Question(
         "What is your monthly budget, without wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
@@ -53,9 +54,9 @@ QUESTIONS = {
     "business": Question("What are the applications mainly used for?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
     "traffic": Question(
-        "How much traffic is usual, in total?", "1,000 visits a day", _TRAFFIC, parsers.parse_traffic
+        "How much traffic is usual, in total?", "1,000 visits a day", _TRAFFIC_EXAMPLES, parsers.parse_traffic
     ),
-    "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK, parsers.parse_peak),
+    "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK_EXAMPLES, parsers.parse_peak),
     "growth": Question(
         "How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.parse_growth
     ),

@@ -38,12 +38,14 @@ ANSWERS_FILE = "answers.yaml"
 MAX_ANSWER_LENGTH = 400
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) (know|care)|unknown|no idea|not sure|n/a"
 _SMALL = "(very )?(tiny|small|little|low)|not much"
-# A menu of the extras (see `Extra`) that users often name in their answers to the questions `_IMPLYING_KEYS`.
-_IMPLYING_KEYS = ("software", "database", "hosting", "notes")
+# Users often mention an extra service in their answer to another question, as in "Django with Redis". These are the
+# questions whose answers are searched for such mentions, and the services that are recognized.
+_KEYS_WITH_IMPLIED_EXTRAS = ("software", "database", "hosting", "notes")
 _IMPLIED_EXTRAS_MENU = {extra: extra.description for extra in (Extra.QUEUE, Extra.CACHE, Extra.CDN)}
 # The user may give the acceptable data loss as a duration. Each goal applies from this duration upwards.
 _LOSS_THRESHOLDS_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
 _AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.)(?<!no )peak$|^peak\b)"
+# Text in brackets is a remark, and is not parsed.
 _REMARK = r"\(([^()]*)\)"
 
 
@@ -71,7 +73,8 @@ def validate_answer(key: str, text: str) -> str:
 
 def _parse_answer(key: str, text: str) -> tuple[Any, list[str]]:
     """Return the value of an answer, and the parts of its text that were not used."""
-    text = extract_hardware(text)[1] if key == "existing" else text
+    if key == "existing":
+        _hardware, text = extract_hardware(text)
     question = QUESTIONS[key]
     normalized = normalize_answer(re.sub(_REMARK, " ", text))
     remarks = re.findall(_REMARK, text)
@@ -79,7 +82,9 @@ def _parse_answer(key: str, text: str) -> tuple[Any, list[str]]:
         value, rest = parse_quantity(question.read, normalized)
         return value, [rest, *remarks]
     if not question.menu:
-        return text, [text] if key == "notes" and normalized not in ("no", "none", "nothing") else []
+        # The plan never uses the notes, so they are listed as unused.
+        has_notes = key == "notes" and normalized not in ("no", "none", "nothing")
+        return text, ([text] if has_notes else [])
     if key == "software" and not re.search("[0-9]", normalized) and not find_choices(normalized, question.menu)[0]:
         # The text outside the brackets names no known software, as in "Omeka (PHP)". Search inside them too.
         normalized, remarks = normalize_answer(re.sub("[()]", " ", text)), []
@@ -98,7 +103,9 @@ def _parse_loss(normalized: str) -> tuple[Loss, list[str]]:
 def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
     """Return the choice (a list of picks for a multiple-choice question), and the unused text."""
     if key in ("software", "database") and _implied_extras(normalized):
-        normalized = find_choices(normalized, _IMPLIED_EXTRAS_MENU)[1].replace("…", "") or normalized
+        # Remove the extra services from the answer. `find_choices` leaves "…" in the place of each.
+        _extras, rest = find_choices(normalized, _IMPLIED_EXTRAS_MENU)
+        normalized = rest.replace("…", "") or normalized
     menu = QUESTIONS[key].menu
     fallback = {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
     is_multiple_choice = key in MULTIPLE_CHOICE_KEYS
@@ -110,24 +117,29 @@ def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
         is_count_unused = pick.quantity != 1 and key not in ("software", "staff")
         leftovers.append(f"{pick.quantity} {pick.rest}".strip() if is_count_unused else pick.rest)
     leftovers += [pick.name for pick in picks if pick.choice is Extra.OTHER]
-    return picks if is_multiple_choice else picks[0].choice, leftovers
+    return (picks if is_multiple_choice else picks[0].choice), leftovers
 
 
 def _implied_extras(text: str) -> list[Extra]:
-    return [] if re.search(NEGATION, text) else list(find_choices(re.sub(_REMARK, "", text), _IMPLIED_EXTRAS_MENU)[0])
+    """Return the extra services that an answer mentions; none if the answer contains a negation."""
+    if re.search(NEGATION, text):
+        return []
+    extras, _rest = find_choices(re.sub(_REMARK, "", text), _IMPLIED_EXTRAS_MENU)
+    return list(extras)
 
 
 def interpret_answers(texts: Mapping[str, str]) -> Answers:
     """Interpret validated answers, assuming defaults for missing ones. Raises FieldError if they conflict."""
     texts = {key: texts[key] for key in QUESTIONS if texts.get(key)}
-    values: dict[str, Any] = {"peak_traffic": None, "existing_size": extract_hardware(texts.get("existing", ""))[0]}
+    existing_size, _rest = extract_hardware(texts.get("existing", ""))
+    values: dict[str, Any] = {"peak_traffic": None, "existing_size": existing_size}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
         text = texts.get(key, question.default)
         if key == "peak" and not text and re.search(_AT_PEAK, texts.get("traffic", "").lower()):
             # The traffic was given "at peak", so no further peak is assumed, and those words count as used.
             text = "the same"
-            unused = [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
+            unused = [(earlier_key, words) for earlier_key, words in unused if not re.match(_AT_PEAK, words)]
         value, leftovers = _parse_answer(key, text) if text else (_derive_default(key, values), [])
         if isinstance(value, Multiple):
             # Convert the growth factor to the average growth in GB per year.
@@ -140,8 +152,11 @@ def interpret_answers(texts: Mapping[str, str]) -> Answers:
         values[key + question.unit] = value
         unused += [(key, leftover) for leftover in leftovers if leftover.strip()]
     apps = tuple(_build_apps(values.pop("software"), values.pop("database")))
-    implied_extras = [extra for key in _IMPLYING_KEYS for extra in _implied_extras(texts.get(key, "").lower())]
-    unused = [(key, text) for key, text in unused if not {*_implied_extras(text.lower())} & {*implied_extras}]
+    implied_extras = [
+        extra for key in _KEYS_WITH_IMPLIED_EXTRAS for extra in _implied_extras(texts.get(key, "").lower())
+    ]
+    # Text that names one of these extra services has been used after all.
+    unused = [(key, text) for key, text in unused if set(implied_extras).isdisjoint(_implied_extras(text.lower()))]
     values["extras"] = tuple(dict.fromkeys([pick.choice for pick in values["extras"]] + implied_extras))
     return _mark_unused_answers(Answers(**values, apps=apps, texts=texts, unused_parts=tuple(unused)))
 
@@ -172,9 +187,9 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
     The answer about databases needs no entry for an application that supports only one database.
     """
     # "MySQL for Drupal" applies to Drupal regardless of its position in the list.
-    order = {normalize_answer(app.name): index for index, app in enumerate(app_picks)}
+    app_positions = {normalize_answer(app.name): index for index, app in enumerate(app_picks)}
     positions = [
-        next((order[app] for app in order if app in database_pick.rest), index)
+        next((position for app_name, position in app_positions.items() if app_name in database_pick.rest), index)
         for index, database_pick in enumerate(database_picks)
     ]
     databases = [
@@ -182,6 +197,7 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         for _, database_pick in sorted(zip(positions, database_picks, strict=True), key=lambda pair: pair[0])
     ]
     configurable_apps = [app_pick.name for app_pick in app_picks if not app_pick.choice.has_fixed_needs]
+    # If the user has also listed the database of an application that has no choice, drop that surplus entry.
     for kind in (app_pick.choice for app_pick in app_picks):
         if kind.has_fixed_needs and len(databases) > len(configurable_apps) and kind.database in databases:
             databases.remove(kind.database)
@@ -250,24 +266,23 @@ def assumptions(answers: Answers) -> list[tuple[str, str]]:
 def format_answer(answers: Answers, key: str) -> str:
     """Format a parsed or assumed answer as text that is itself a valid answer."""
     if key in MULTIPLE_CHOICE_KEYS:
-        databases = [app.database for app in answers.apps]
-        return ", ".join(map(str, {"software": answers.apps, "extras": answers.extras}.get(key, databases)))
+        databases = tuple(app.database for app in answers.apps)
+        choices_by_key = {"software": answers.apps, "database": databases, "extras": answers.extras}
+        return ", ".join(map(str, choices_by_key[key]))
     question = QUESTIONS[key]
     value = getattr(answers, key + question.unit)
     yearly = " a year" if key.endswith("_growth") or key == "downtime" else ""
     if question.unit == "_gb":
         is_average = bool(yearly and value) and answers.horizon_s != YEAR_S
-        return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + (" on average" if is_average else "")
+        size_gb = round(value, 2 if value >= 1 else 6)
+        return f"{size_gb:.12g} GB{yearly}" + (" on average" if is_average else "")
     if question.unit == "_s":
         if isinf(value):
             return question.default
         return format_months(value) if key == "horizon" else format_rough_duration(value) + yearly
     if key == "growth":
-        return (
-            f"{round((value - 1) * 100, 1):g} % a year"
-            if value <= 2
-            else f"{round(value, 2):g} times as much in a year"
-        )
+        percent = round((value - 1) * 100, 1)
+        return f"{percent:g} % a year" if value <= 2 else f"{round(value, 2):g} times as much in a year"
     if key == "peak":
         return str(answers.peak_traffic or f"{value:g} times") if value > 1 else "the same"
     if key == "existing" and value and answers.existing_size:
@@ -331,5 +346,5 @@ def format_answers_file(answers: Answers) -> str:
         text = answers.texts.get(key, "")
         needs_quotes = not re.fullmatch(r"(?i)(?!true|false|null)\w[^:#]*", text)
         yaml_text = json.dumps(text, ensure_ascii=False) if needs_quotes else text
-        lines.append(f"{key}: {yaml_text if text else f' # assumed: {format_answer(answers, key)}'}")
+        lines.append(f"{key}: {yaml_text}" if text else f"{key}:  # assumed: {format_answer(answers, key)}")
     return "\n".join((*lines, ""))

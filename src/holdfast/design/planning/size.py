@@ -18,7 +18,7 @@ Duties = frozenset[str]
 VISITS_PER_ORDER, MIN_VISITS_PER_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
-# The request rate of one user who is online.
+# The requests per second of one user who is online.
 REQUESTS_PER_USER_S = 0.1
 # With background jobs, the processors have JOBS_FACTOR times as much work as with requests alone.
 # An idle application, worker or cache takes IDLE_MEMORY_GB of memory.
@@ -32,7 +32,7 @@ BURST_FACTOR = 2.0
 MAX_CPU_LOAD = 0.7
 # A disk that is fuller than this should be enlarged.
 MAX_DISK_USAGE = 0.8
-# On a cluster, a page takes CLUSTER_OVERHEAD times the processor time that it takes on one plain server
+# A page needs CLUSTER_OVERHEAD times as much processor time on a cluster as on a standalone server
 # (`benchmarks/price.py`). An idle host that runs every layer uses IDLE_PROCESSORS (`benchmarks/idle.py`).
 CLUSTER_OVERHEAD, IDLE_PROCESSORS = 1.25, 0.15
 # The database's share of the work for a request. It all falls on the leader, however many replicas there are.
@@ -53,7 +53,8 @@ def estimate_load(answers: Answers) -> Load:
     growth = answers.growth ** (answers.traffic_horizon_s / YEAR_S)
     years = answers.horizon_s / YEAR_S
     usual_per_s = busy_requests_per_s(answers.traffic, answers.business)
-    requests_per_day = usual_per_s / BURST_FACTOR * HOUR_S / BUSY_HOUR_SHARE * growth
+    busy_hour_requests = usual_per_s / BURST_FACTOR * HOUR_S
+    requests_per_day = busy_hour_requests / BUSY_HOUR_SHARE * growth
     log_lines = (requests_per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
     return Load(
@@ -76,6 +77,7 @@ def busy_requests_per_s(traffic: Traffic, business: Business) -> float:
     if traffic.unit in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
         per_s *= REQUESTS_PER_VISIT[business]
     if traffic.period_s >= DAY_S:
+        # Convert the average over 24 hours to the rate in the busiest hour.
         per_s *= BUSY_HOUR_SHARE * 24
     # A rate over a minute or less is already a peak. Orders per minute are an exception, as they come in bursts.
     if traffic.period_s > MINUTE_S or (traffic.unit is TrafficUnit.ORDERS and traffic.period_s == MINUTE_S):
@@ -106,12 +108,14 @@ def size_servers(
 
     ``hosts_down`` is the number of hosts that may be down at peak load.
     """
-    load, sizes = estimate_load(answers), []
+    load = estimate_load(answers)
     cpus = processors_needed(answers, load) * CLUSTER_OVERHEAD
     working_app_hosts = max(1, sum("app" in duties for duties in hosts) - hosts_down)
     has_database = any("database" in duties for duties in hosts)
     database_cpus = cpus * DATABASE_SHARE if has_database else 0
-    for role, role_hosts in group_by_key((_role(duties, has_database), duties) for duties in hosts).items():
+    hosts_by_role = group_by_key((_role(duties, has_database), duties) for duties in hosts)
+    sizes = []
+    for role, role_hosts in hosts_by_role.items():
         busy_cpus, memory_gb = 0.0, SYSTEM_MEMORY_GB
         if "app" in role_hosts[0]:
             busy_cpus = (cpus - database_cpus) / working_app_hosts
@@ -143,6 +147,8 @@ def size_servers(
 
 def _app_memory_gb(answers: Answers, busy_cpus: float) -> float:
     """Return the memory that the applications need on one server, with their workers, caches and staging copy."""
+    # Assume two processes for each busy processor, two for background jobs, and two for a staging copy. In addition,
+    # each cache and each application after the first has one idle process.
     busy_processes = 2 * max(1, busy_cpus)
     if any("queue" in answers.caches(app) for app in answers.apps):
         busy_processes += 2
@@ -163,8 +169,9 @@ def _role(duties: Duties, has_database: bool) -> str:
 
 
 def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> float:
-    # A staging copy needs room for the data of one application. Assume the worst case: all data belongs to the kind
-    # of software that has the fewest applications, and is divided evenly among those applications.
+    """Return the disk space that a server with these duties uses."""
+    # A staging copy needs room for the data of one application, whose share is unknown. Assume the largest plausible
+    # share: with 2 Drupal and 10 WordPress sites, each Drupal site might hold half of all data.
     smallest_app_count = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share = 1 / smallest_app_count if Extra.STAGING in answers.extras else 0.0
     logs_copies = 2 if load.logs_gb > MIN_LOGS_GB else 1

@@ -1,4 +1,4 @@
-"""The applications and databases that users bring, and how each runs in a cluster."""
+"""The kinds of application and database that `holdfast init` knows, and how each runs in a cluster."""
 
 from dataclasses import dataclass
 
@@ -52,10 +52,10 @@ class Software:
     """A kind of application. ``page_ms`` and ``worker_gb`` are rules of thumb.
 
     - ``page_ms``: the processor time for one page with its queries.
-    - ``sample``: the starter application that a new cluster gets in place of the real one.
+    - ``sample``: the name of the sample application that a new cluster runs until the user deploys the real one.
     - ``database``: the default database.
     - ``worker_gb``: the memory of one process.
-    - ``unsupported_reason``: why Holdfast cannot run the software; "" if it can. ``{}`` stands for the product.
+    - ``unsupported_reason``: why Holdfast cannot run the software; "" if it can. ``{}`` is replaced by its name.
     - ``advice``: what to do instead, if Holdfast cannot run the software.
     """
 

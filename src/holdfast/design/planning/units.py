@@ -36,7 +36,8 @@ _FACTOR_PHRASES = {
 }
 _FACTOR_PHRASES |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
 _NUMBER_WORDS = {
-    word: value for value, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), 1)
+    word: value
+    for value, word in enumerate(("one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"), 1)
 }
 # Phrases that stand for a number, and the number that replaces each.
 _NUMBER_PHRASES = {
@@ -46,6 +47,7 @@ _NUMBER_PHRASES = {
     "a dozen": 12,
     "a(?= million| thousand)": 1,
 }
+# Words around a quantity that do not change its value, such as "about" and "or so".
 _HEDGE = (
     r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than|we (?:have|run|use)"
     r"|(?:not?|never) more than|max\.?) |[~<] ?)+| (?:at most|or so|on average|is fine|is ok)$"
@@ -65,7 +67,9 @@ def normalize_answer(text: str) -> str:
 def slugify(text: str) -> str:
     """Convert ``text`` to a valid cluster or layer name; "" if it has no Latin letter."""
     letters = unicodedata.normalize("NFKD", text.casefold()).encode("ascii", "ignore").decode()
-    return re.sub("[^a-z0-9]+", "-", letters.replace(".", "")).lstrip("-0123456789")[:31].rstrip("-")
+    slug = re.sub("[^a-z0-9]+", "-", letters.replace(".", ""))
+    # A name must begin with a letter, and has at most 31 characters.
+    return slug.lstrip("-0123456789")[:31].rstrip("-")
 
 
 def unclear_error(text: str) -> FieldError:
@@ -118,29 +122,37 @@ def parse_size_gb(text: str) -> float:
     match = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
     if not match:
         raise unclear_error(text)
+    digits, unit_prefix, unit_suffix = match.groups()
     # A KiB is 1.024 kB, a MiB is 1.024² MB, and so on.
-    binary_factor = 1.024 ** (list(_SIZE_UNITS_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
-    return parse_number(match[1]) * _SIZE_UNITS_GB[match[2]] * binary_factor
+    exponent = list(_SIZE_UNITS_GB).index(unit_prefix) + 1
+    binary_factor = 1.024**exponent if unit_suffix == "ib" else 1.0
+    return parse_number(digits) * _SIZE_UNITS_GB[unit_prefix] * binary_factor
 
 
 def split_period(text: str) -> tuple[str, float]:
     """Split "40 orders a month" into "40 orders" and the period in seconds, which is 0 if the text names none."""
     separator = r" ?/ ?| (?:(?:in|within|over)(?: an?| the first)?|on a|an?|per|each|every) | (?=\w+ly$)"
     match = re.fullmatch(rf"(.+?)(?:{separator})({_DIGITS})? ?([a-z]+(?: day)?)", text)
+    if not match:
+        return text, 0.0
+    quantity_text, unit_count, unit = match.groups()
     # "/m" is not accepted as a period, because it may mean a minute or a month.
-    period_s = parse_number(match[2] or "1") * _unit_s(match[3]) if match and match[3] != "m" else 0.0
-    return (match[1], period_s) if match and period_s else (text, 0.0)
+    period_s = 0.0 if unit == "m" else parse_number(unit_count or "1") * _unit_s(unit)
+    return (quantity_text, period_s) if period_s else (text, 0.0)
 
 
 def parse_factor(text: str) -> float:
     """Parse a factor, such as 3, x10, twice or 20 % more."""
+    # Remove endings such as "as much as usual".
     text = re.sub("(?: as (?:many|much)|(?<=times) more)?(?: (?:as|than) (?:usual|normal|now)| all year)?$", "", text)
     for pattern, value in _FACTOR_PHRASES.items():
         if re.fullmatch(pattern, text):
             return value
     if match := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
-        share = parse_number(match[2]) / 100
-        if share > 1 and not (match[1] or match[3]):
+        plus_sign, digits, more_word = match.groups()
+        share = parse_number(digits) / 100
+        # "300 %" may mean three times as much, or 300 % more.
+        if share > 1 and not (plus_sign or more_word):
             raise FieldError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
         return 1 + share
     if match := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?", text):

@@ -14,12 +14,16 @@ from holdfast.model.spec import Spec
 
 # A cluster keeps five copies of its uploads, counting backups. Above this size, object storage is much cheaper.
 LARGE_UPLOADS_GB = 100
+# Above this size, a shorter retention of logs is suggested as a way to save money.
 LARGE_LOGS_GB = 30
 MAX_APPS = 60
 
 
 def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
-    """Yield the refusals that rule out every cluster, regardless of the answers to later questions."""
+    """Yield the refusals that rule out every cluster, regardless of the answers to later questions.
+
+    In the text of a reason, "it" means Holdfast. The option ``-a KEY=VALUE`` of `holdfast init` changes an answer.
+    """
     yield from _refuse_unsupported_software(answers)
     hosting_advice = "Use a managed platform, or the vendor's hosted version."
     if answers.fits_web_host:
@@ -86,7 +90,7 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
 
 
 def _suggest_changes(key: str, proposal: Proposal) -> Iterator[str]:
-    """Suggest changes to other answers that may help to meet a goal. ``key`` names the question that set it."""
+    """Suggest changes to other answers that may help to meet a goal. ``key`` names the goal's question."""
     answers = proposal.answers
     if answers.servers:
         yield "Or let Holdfast choose the number of servers (`-a servers=any`)."
