@@ -1,1 +1,1 @@
-"""The whole cluster as one frozen value. The design is pure: the same input always gives the same digest."""
+"""Compute a cluster's desired state (its *design*) from the cluster file. The result depends only on the input."""

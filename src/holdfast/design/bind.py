@@ -1,7 +1,8 @@
 """Binding: match needs to offers, and derive the network flows and the start order from the result.
 
-Each member declares the services that it *offers* and those that it *needs*. A *binding* pairs a need with an offer
-that meets it. An *instance* is a component together with the layer that it serves and the hosts that it runs on.
+A *member* is one component on one host. Each member declares the services that it *offers* and those that it *needs*.
+A *binding* pairs a need with an offer that meets it. An *instance* is a component together with the layer that it
+serves and the hosts that it runs on.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,8 +17,8 @@ from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, ke
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.terms import Terms
 
-# Two members on the same host may not share a part of these types, except for a user or a file that both
-# describe identically. Other parts, such as packages and directories, may be shared.
+# A part is a resource on a server. Two members on the same host may not share a part of these types, except for a
+# user or a file that both describe identically. Other parts, such as packages and directories, may be shared.
 _EXCLUSIVE_PARTS = (Archive, File, Link, Step, Unit, User)
 
 Instances = Mapping[str, Instance]
@@ -51,13 +52,13 @@ def merge_instances(sites: Iterable[Instances]) -> Instances:
 
 
 def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
-    """Return the layers that a component serves, or those that it runs beside if it has a ``beside_kind``."""
+    """Return the layers that a component serves. A sidecar serves all layers of the kind ``beside_kind``."""
     if component.beside_kind:
         return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):
         return tuple(layer for layer in spec.of_kind(component.kind) if layer.engine == component.name)
-    # The cluster file has no layer for this component, so a placeholder layer is made. Its options are not validated,
-    # because the required ones have no value.
+    # The cluster file has no layer for this component, so a placeholder layer is made. The placeholder's options are
+    # not validated, because required options would be missing.
     return (Layer(component.name, component.kind, component.name, (), component.options.model_construct()),)
 
 
@@ -68,7 +69,7 @@ def _instance_name(component: Component, layer: Layer) -> str:
 
 
 def member_name_of(layer: Layer) -> str:
-    """Return the name of a layer's members.
+    """Return the name of a layer's members, such as "postgres" in ``postgres@a``.
 
     It is the engine's name if the layer is named after its kind, and the layer's name otherwise.
     """
@@ -140,6 +141,7 @@ def derive_flows(spec: Spec, declarations: Declarations, bindings: Iterable[Bind
 
 
 def _public_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
+    """Yield the connections from outside the cluster. Their source is "", because they come from no known host."""
     for host in spec.hosts:
         yield Flow("", host.name, "tcp", spec.ssh.port, "operators: SSH")
     for member, declaration in declarations.items():
@@ -166,8 +168,17 @@ def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
                     if _at_different_sites(spec, member, other) and not peer.between_sites:
                         continue
                     reason = f"{member.component} peers: {peer.reason}"
-                    peer_options = (peer.twice, peer.sender, peer.transient, peer.outside)
-                    yield Flow(other.host, member.host, peer.protocol, peer.port, reason, *peer_options)
+                    yield Flow(
+                        source=other.host,
+                        target=member.host,
+                        protocol=peer.protocol,
+                        port=peer.port,
+                        reason=reason,
+                        twice=peer.twice,
+                        sender=peer.sender,
+                        transient=peer.transient,
+                        outside=peer.outside,
+                    )
 
 
 def start_stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tuple[tuple[str, ...], ...]:

@@ -1,8 +1,9 @@
 """Give each application its own cache, even though the cluster file has a single cache layer.
 
-An application fully trusts its cache, which holds sessions, and objects whose loading can run code. An access
-control list cannot separate the applications' keys, because frameworks need to list all keys and to flush the cache.
-Each application therefore gets cache server processes of its own.
+Whoever can write to a cache can take over the application that reads it, because the cache holds sessions and
+serialized objects, and deserializing an object can run code. An access control list cannot separate the applications'
+keys, because frameworks need to list all keys and to flush the cache. Each application therefore gets cache server
+processes of its own.
 """
 
 from collections.abc import Iterator, Mapping
@@ -23,7 +24,7 @@ def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
 
 
 def layers_as_written(layers: Mapping[str, Layer]) -> dict[str, Layer]:
-    """Return the layers by their names in the cluster file. Only one layer of a split cache is included."""
+    """Return the layers by their names in the cluster file. A split cache appears only once."""
     return {layer.name_in_file: layer for layer in layers.values()}
 
 

@@ -1,4 +1,7 @@
-"""Derive the status of the cluster from the readings of all its members."""
+"""Derive the status of the cluster from the readings of all its members.
+
+A member is one component on one host, and a reading is the result of a member's health check.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -18,7 +21,7 @@ UNSAFE = "unsafe"
 UNKNOWN = "unknown"
 # How long a caller waits for non-vital members to become healthy. A member is vital if customers depend on it.
 NON_VITAL_WAIT_S = 15.0
-# The facts of a reading whose host does not answer.
+# The value of `Reading.facts` for a member whose host does not answer.
 UNREACHABLE = {"host": "unreachable"}
 # The reading of a member whose host was deliberately skipped.
 NOT_ASKED = Reading(State.UNKNOWN, reason="not asked")
@@ -29,7 +32,7 @@ class Status:
     """The state of a cluster at one moment, compared with its design.
 
     - ``serving``: whether all vital members run as designed, regardless of the other members.
-    - ``term``: with two sites, the `Term` with the highest number. It names the site in charge.
+    - ``term``: with two sites, the newest `Term`, which names the site that takes writes (the site in charge).
     - ``behind_s``: with two sites, the standby site's lag for each layer.
     - ``violations``: a sentence for each broken safety rule, such as two sites that both take writes. Any violation
       makes the cluster unsafe.
@@ -57,7 +60,9 @@ class Status:
 
     def as_json(self) -> dict[str, Any]:
         """Return the status as stable JSON data (``schema_version`` 1)."""
-        sites = self.term and {"in_charge": self.term.site, "term": self.term.number, "behind_s": dict(self.behind_s)}
+        sites = None
+        if self.term:
+            sites = {"in_charge": self.term.site, "term": self.term.number, "behind_s": dict(self.behind_s)}
         return {
             "schema_version": 1,
             "cluster": self.cluster,
@@ -88,7 +93,8 @@ class Status:
 def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of a cluster from its members' readings. A member without a reading counts as unknown."""
     all_readings = {member: readings.get(member, NOT_ASKED) for member in design.members}
-    if design.spec.sites and not design.spec.site:
+    covers_both_sites = design.spec.sites and not design.spec.site
+    if covers_both_sites:
         return _derive_two_site_status(design, all_readings)
     violations = tuple(
         violation
@@ -118,7 +124,7 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
 
 
 def with_traffic(status: Status, traffic: tuple[Traffic, ...]) -> Status:
-    """Return the status with the applications' requests. It is not healthy while a real share of them fails."""
+    """Add the applications' request statistics to a status, and lower its health if many requests fail."""
     health = status.health
     if health == HEALTHY and any(application.is_failing for application in traffic):
         health = DEGRADED
@@ -142,11 +148,8 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
     # The site in charge comes first.
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
     active, standby = (derive_status(design.at(name), readings) for name in names)
-    active_writes, standby_writes = (
-        {layer for _, reading in status.members for layer in reading.facts.get(WRITING_FACT, "").split(", ") if layer}
-        for status in (active, standby)
-    )
-    double_writes = (f"both sites write to {layer}" for layer in sorted(active_writes & standby_writes))
+    layers_writable_at_both = _writable_layers(active) & _writable_layers(standby)
+    double_writes = (f"both sites write to {layer}" for layer in sorted(layers_writable_at_both))
     violations = (*active.violations, *standby.violations, *double_writes)
     is_standby_ready = standby.health == HEALTHY and not any(
         reading.facts.get(NOT_READY_FACT) for reading in readings.values()
@@ -167,8 +170,14 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
     )
 
 
+def _writable_layers(status: Status) -> set[str]:
+    """Return the layers that accept writes at one site, given that site's status."""
+    layer_lists = (reading.facts.get(WRITING_FACT, "") for _, reading in status.members)
+    return {layer for layer_list in layer_lists for layer in layer_list.split(", ") if layer}
+
+
 def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Return why an empty machine cannot replace a host now: one sentence for each engine that objects."""
+    """Return the reasons why ``host`` cannot be replaced by an empty machine now, at most one for each member."""
     reasons = []
     design = design.at(design.spec.host(host).site)
     for member in design.members_on(host):
@@ -210,7 +219,8 @@ def summarize_problems(status: Status | None) -> str:
     warnings = ((member, warning) for member, reading in status.members for warning in reading.warnings.items())
     problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in DATA_AT_RISK_CODES]
     suffix = f" and {len(problems) - 2} more" if len(problems) > 2 else ""
-    return "; ".join([*status.violations, *problems[:2]]) + suffix or status.health
+    summary = "; ".join([*status.violations, *problems[:2]]) + suffix
+    return summary or status.health
 
 
 def with_warning(reading: Reading, code: Code, text: str) -> Reading:

@@ -23,7 +23,8 @@ def find_cross_field_errors(document: Document, data: Mapping[str, Any]) -> Iter
     network = network_of(document.network, addresses)
     if document.network not in (None, network):
         yield FieldProblem(("network",), f"no host is in the network {document.network}", f"write {network}")
-    for address, (owner, *others) in group_by_key((address, name) for name, address in addresses.items()).items():
+    hosts_by_address = group_by_key((address, name) for name, address in addresses.items())
+    for address, (owner, *others) in hosts_by_address.items():
         message = f"duplicate address {address}: host {owner} already has it"
         hint = "give it another address inside the tunnel" if document.wireguard else "each host needs its own"
         yield from (FieldProblem(("hosts", name, "address"), message, hint) for name in others)
@@ -31,7 +32,7 @@ def find_cross_field_errors(document: Document, data: Mapping[str, Any]) -> Iter
     # in another network, so the addresses are not checked.
     is_site_named = any(isinstance(entry, HostEntry) and entry.site for entry in document.hosts.values())
     if not document.sites and not is_site_named:
-        yield from find_address_errors(network, document.network is not None, addresses)
+        yield from find_address_errors(network, is_explicit=document.network is not None, addresses=addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
         yield FieldProblem(
             ("mail",), "`mail` must have both `user` and `password`, or neither", "add the missing one"
@@ -67,7 +68,10 @@ def network_of(explicit_network: IPv4Network | None, addresses: Addresses) -> IP
 
 
 def find_address_errors(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldProblem]:
-    """Yield an error for each address that is not a usable host address in the network."""
+    """Yield an error for each address that is not a usable host address in the network.
+
+    ``is_explicit`` says whether the cluster file states the network. It affects only the hints.
+    """
     for name, text in sorted(addresses.items()):
         address, path = IPv4Address(text), ("hosts", name, "address")
         subject = f"address {text} of host {name}"

@@ -1,4 +1,8 @@
-"""Design: the whole cluster as one frozen value, identified by the digest of its content."""
+"""The design: the desired state of a whole cluster, as one immutable value that is identified by its digest.
+
+A *member* is one component on one host. A *part* is a resource on a server, such as a package, a file or a unit.
+A *binding* connects a member to a service that it needs, and a *flow* is a connection that the firewall allows.
+"""
 
 import json
 from collections.abc import Callable, Mapping
@@ -52,7 +56,7 @@ class Design:
 
     - ``components``: the components, keyed by `Member.component`. The key is the layer's name if the user chose
       one, and otherwise the component's name.
-    - ``stages``: those keys in groups, in the order in which the groups start.
+    - ``stages``: the keys of ``components`` in groups, in the order in which the groups start.
     - ``registry``: all available components, whether they are used or not.
     """
 
@@ -85,7 +89,7 @@ class Design:
         """Return the design as plain data, from which the digest is computed."""
         return {
             "cluster": self.spec.name,
-            # Designs for Debian 13 keep the digests that they had before there was a choice.
+            # The key is omitted for Debian 13, so that clusters created before this option keep their digests.
             **({} if self.spec.debian is Debian.TRIXIE else {"debian": int(self.spec.debian)}),
             "hosts": [{key: value for key, value in asdict(host).items() if value} for host in self.spec.hosts],
             "promises": to_json_data(self.spec.promises),
@@ -229,8 +233,12 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     all_components = registry() if components is None else components
     sites = [(site_spec, bind.place_components(site_spec, all_components)) for site_spec in spec.by_site]
     instances = bind.merge_instances(site_instances for _, site_instances in sites)
-    declarations = dict(sorted(item for site in sites for item in bind.declare_members(*site).items()))
-    site_by_host = {host.name: site for site in sites for host in site[0].hosts}
+    declarations: dict[Member, Declaration] = {}
+    site_by_host: dict[str, tuple[Spec, bind.Instances]] = {}
+    for site_spec, site_instances in sites:
+        declarations |= bind.declare_members(site_spec, site_instances)
+        site_by_host |= {host.name: (site_spec, site_instances) for host in site_spec.hosts}
+    declarations = dict(sorted(declarations.items()))
     bindings = bind.bind_needs(spec, instances, declarations)
     flows = bind.derive_flows(spec, declarations, bindings)
     egress_by_host = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
@@ -274,7 +282,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
 def _build_parts(
     instances: bind.Instances, contexts: Mapping[Member, Context], stages: tuple[tuple[str, ...], ...]
 ) -> dict[Member, tuple[Part, ...]]:
-    """Return the parts of every member. A member that monitors its host's other members gets extra parts for that."""
+    """Return the parts of every member, including the parts that monitor its neighbours on the same host."""
     parts = {member: instances[member.component].component.build(context) for member, context in contexts.items()}
     members_in_start_order = (
         Member(name, host) for stage in stages for name in stage for host in instances[name].hosts
@@ -290,6 +298,7 @@ def _build_parts(
 
 
 def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> Neighbour:
+    """Describe a member for the components that monitor it on the same host."""
     units = (part.name for part in parts if isinstance(part, Unit) and part.running)
     leading = engine.leading
     return Neighbour(

@@ -96,6 +96,8 @@ def parse_durability(value: Any) -> Durability:
 
 
 def _require_positive(reason: str) -> Callable[[float], float]:
+    """Return a validator that rejects a duration of 0. ``reason`` becomes part of its error message."""
+
     def check(value_s: float) -> float:
         if value_s <= 0:
             raise ValueError(f"must be more than 0: {reason}")
@@ -120,7 +122,7 @@ DurabilityName = Annotated[
 ]
 ClusterName = Annotated[
     str,
-    _name_validator(CLUSTER_NAME, 31),
+    _name_validator(CLUSTER_NAME, max_length=31),
     Field(json_schema_extra={"pattern": f"^{CLUSTER_NAME}$"}),
 ]
 HostName = Annotated[
@@ -128,12 +130,12 @@ HostName = Annotated[
     AfterValidator(validate_host_name),
     Field(json_schema_extra={"pattern": f"^{HOST_NAME}$"}),
 ]
-LayerName = Annotated[str, _name_validator(LAYER_NAME, 24)]
+LayerName = Annotated[str, _name_validator(LAYER_NAME, max_length=24)]
 Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rack1")]
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
 KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ may only mean your own home directory")]
-# The pattern is strict because these names reach ssh's command line, and through ProxyCommand also a shell.
+# The pattern is strict because host and user names become arguments of ssh, and ProxyCommand passes them to a shell.
 _SSH_NAME = r"\w[\w.-]*"
 Destination = Annotated[
     str,

@@ -1,4 +1,4 @@
-"""Interpret as much of a document as possible, valid or not, so that all its errors are reported at once."""
+"""Interpret as much of a cluster file as possible, even an invalid one, so that all errors are reported at once."""
 
 import math
 import re
@@ -60,7 +60,10 @@ class Catalog:
         def keys_at_path(path: Path) -> frozenset[str]:
             if path == ("layers", layer):
                 return frozenset({*LayerEntry.model_fields, *engine.options.model_fields})
-            return self.known_keys(("layers", engine.kind, *path[2:]) if path[:2] == ("layers", layer) else path)
+            if path[:2] == ("layers", layer):
+                # The schema lists a layer's keys under the layer's kind, not under its name.
+                return self.known_keys(("layers", engine.kind, *path[2:]))
+            return self.known_keys(path)
 
         return keys_at_path
 
@@ -125,6 +128,10 @@ def _make_catalog(components: Mapping[str, Component]) -> Catalog:
 def _parse_layer(
     name: str, raw_layer: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Catalog
 ) -> tuple[Layer | None, list[FieldProblem]]:
+    """Return a layer (None if it cannot be parsed) and its errors.
+
+    ``raw_layer`` is the layer as written. ``entry`` is its validated form, or None if validation has removed it.
+    """
     raw_kind = raw_layer.get("kind") if isinstance(raw_layer, dict) else None
     explicit_kind = entry.kind if entry else raw_kind
     if raw_kind is not None and not isinstance(explicit_kind, str):
@@ -156,22 +163,24 @@ def _parse_layer(
 def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldProblem]:
     """Yield the errors in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
-    # Components that run beside applications do not reserve their names, so that an application may be called
-    # "staging". The staging component reports a name that clashes with a staging copy.
+    # The names of application sidecars are not reserved, so an application may be called "staging". If that name
+    # clashes with a staging copy, the staging component reports the clash.
     reserved_names = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
     engine = catalog.find_engine(kind)
-    option = f"engine: {engine.name}" if engine and not engine.default else ""
+    engine_option = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:
         hint = did_you_mean(kind, kinds)
         if engine:
-            hint = f"write `kind: {engine.kind}, {option}`" if option else f"write `kind: {engine.kind}`"
+            hint = (
+                f"write `kind: {engine.kind}, {engine_option}`" if engine_option else f"write `kind: {engine.kind}`"
+            )
         yield FieldProblem(("layers", name, "kind"), f"unknown kind {quote_input(kind)} of layer {name}", hint)
     elif is_explicit and name != kind and (name in kinds or name in reserved_names):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldProblem(("layers", name), message, "choose another name", on_key=True)
     elif kind not in kinds:
         if engine and name in (engine.name, *engine.aliases):
-            layer_text = f"{engine.kind}: {{{option}}}" if option else engine.kind
+            layer_text = f"{engine.kind}: {{{engine_option}}}" if engine_option else engine.kind
             hint = f"{engine.name} is an engine, not a kind of layer: write `{layer_text}`"
         elif name in reserved_names:
             hint = "choose another name"
@@ -197,6 +206,7 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
 
 def _hint_other_engine(error: FieldProblem, engine: Component, catalog: Catalog) -> FieldProblem:
     """Return an error with a better hint, if its unknown key is an option of another engine of the same kind."""
+    # The path of a layer's option is ("layers", LAYER, OPTION).
     if not error.on_key or len(error.path) != 3:
         return error
     for other in catalog.engines[engine.kind]:
@@ -247,11 +257,11 @@ def _unused_addresses(network: IPv4Network, used_addresses: set[str | None]) -> 
 def _make_host(name: str, address: str, document: Document) -> Host:
     entry = document.hosts.get(name)
     if not isinstance(entry, HostEntry):
-        return Host(name, address, name)
+        return Host(name, address, zone=name)
     return Host(
         name,
         address,
-        entry.zone or name,
+        zone=entry.zone or name,
         public=entry.public or "",
         ssh=entry.ssh or "",
         host_key=entry.host_key or "",
@@ -260,7 +270,7 @@ def _make_host(name: str, address: str, document: Document) -> Host:
 
 def _make_ssh(entry: SshEntry) -> Ssh:
     # If `ssh.operators` is set, ~/.ssh/config must not override the login user. The operators' keys replace the
-    # authorized keys of one user, and the lockout check works only if all operators log in as that user.
+    # authorized keys of one user, and Holdfast can prevent a lockout only if all operators log in as that user.
     is_user_set = "user" in entry.model_fields_set or bool(entry.operators)
     return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, is_user_set)
 

@@ -1,4 +1,7 @@
-"""Derive a host's rules for outgoing connections from needs and offers: which user may connect to which port."""
+"""Derive a host's firewall rules for outgoing connections: which system user may connect to which port.
+
+The rules follow from the bindings. A binding connects a member (one component on one host) to a service that it uses.
+"""
 
 from collections.abc import Sequence
 
@@ -9,7 +12,7 @@ from holdfast.model.member import Member
 from holdfast.model.spec import Spec
 from holdfast.model.terms import Terms
 
-LOCAL = "127.0.0.1"
+LOOPBACK = "127.0.0.1"
 
 
 def egress_rules(
@@ -21,8 +24,8 @@ def egress_rules(
         offer.port for declaration in declarations.values() for offer in declaration.offers if offer.public
     }
     peers = (peer for declaration in declarations.values() for peer in declaration.peers)
-    # Exclude the tunnel's port. The kernel attributes a tunnel packet to the user whose data it carries, so blocking
-    # that port would block all traffic of the user.
+    # Exclude WireGuard's own port, which is marked as `outside` the tunnel. The kernel attributes a WireGuard packet
+    # to the user whose data it carries, so blocking that port would block all traffic of the user.
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
     host_bindings = [binding for binding in bindings if binding.client.host == host]
     allowed_by_user = {
@@ -48,11 +51,11 @@ def _allowed_ports(
         if binding.client == member and binding.offer.kind in untrusted_user.allowed_kinds
     ]
     endpoints = {
-        (LOCAL if binding.need.scope == "here" else binding.host.address, port)
+        (LOOPBACK if binding.need.scope == "here" else binding.host.address, port)
         for binding in used_bindings
         for port in binding.offer.ports
     }
-    endpoints |= {(LOCAL, port) for port in untrusted_user.local_ports}
+    endpoints |= {(LOOPBACK, port) for port in untrusted_user.local_ports}
     return AllowedPorts(
         untrusted_user,
         own_ports=tuple(sorted(declaration.listening_ports)) if untrusted_user.allowed_kinds else (),
@@ -73,8 +76,11 @@ def _unauthenticated_ports(
     for binding in bindings:
         if binding.offer.unauthenticated and binding.need.connects:
             users[binding.server, binding.offer.port].add(declarations[binding.client].user)
+    # The user name "" stands for root, who may always connect.
     ports = (
-        UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(names - {""})), member.host == host)
-        for (member, port), names in users.items()
+        UnauthenticatedPort(
+            spec.host(member.host).address, port, users=tuple(sorted(user_names - {""})), is_local=member.host == host
+        )
+        for (member, port), user_names in users.items()
     )
     return tuple(sorted(ports, key=lambda entry: (entry.address, entry.port)))

@@ -41,9 +41,9 @@ class SpecError(KnownError):
 
 
 class SourceError(KnownError):
-    """An application's source that cannot be read.
+    """An application's source directory, or another file that the cluster file names, cannot be read.
 
-    ``message`` is printed after the path of the source, as in "does not exist".
+    ``message`` completes a sentence that begins with the path. An example is "does not exist".
     """
 
     def __init__(self, message: str, hint: str = "") -> None:

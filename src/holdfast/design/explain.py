@@ -44,7 +44,8 @@ def list_settings(spec: Spec, explicit_paths: frozenset[Path]) -> Iterator[Setti
     for section_path, model, values in _list_sections(spec):
         for key, value in values.items():
             path = (*section_path, key)
-            # A host may be written as just its address. The key `address` is then missing from ``explicit_paths``.
+            # A host's address always counts as given. A host may be written as just its address, and the key
+            # `address` is then missing from ``explicit_paths``.
             is_given = path in explicit_paths or (model is HostEntry and key == "address")
             yield Setting(path, value, "given" if is_given else "default", model.model_fields[key].description or "")
 
@@ -62,6 +63,7 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
     top_level: dict[str, Any] = {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard}
     if spec.time_servers:
         top_level["time_servers"] = list(spec.time_servers)
+    # The site numbers are listed only if they differ from their defaults.
     if spec.site_number > 1:
         top_level["site_number"] = spec.site_number
     if spec.standby_number > spec.site_number + 1:

@@ -56,7 +56,7 @@ class Cost:
 
     @property
     def longest_impact_s(self) -> float:
-        """How long visitors notice any impact; infinite if that is until the failure is repaired."""
+        """The duration of the longest impact on visitors; infinite if it lasts until the failure is repaired."""
         return max(self.impact_durations_s.values(), default=0.0)
 
     def as_json(self) -> dict[str, Any]:
@@ -95,18 +95,18 @@ def double_failures(design: Design) -> Iterator[Failure]:
 
 def cost_of(design: Design, failure: Failure) -> Cost:
     """Return the cost of a failure. Components are evaluated in dependency order."""
-    lost_kinds: set[str] = set()
+    lost_services: set[str] = set()
     outages: dict[str, Outage] = {}
     for name in (name for stage in design.stages for name in stage):
         component, members = design.components[name], design.members_of(name)
         hosts = frozenset(member.host for member in members)
         surviving_hosts = hosts - failure.hosts if name not in failure.components else frozenset[str]()
-        missing_kinds = _required_kinds(design, name) & lost_kinds if lost_kinds else frozenset[str]()
-        if surviving_hosts == hosts and not missing_kinds:
+        missing_services = _required_services(design, name) & lost_services if lost_services else frozenset[str]()
+        if surviving_hosts == hosts and not missing_services:
             continue
-        outage = component.rules.outage(design.contexts[members[0]], Loss(surviving_hosts, missing_kinds))
+        outage = component.rules.outage(design.contexts[members[0]], Loss(surviving_hosts, missing_services))
         if outage.lasts_until_repair:
-            lost_kinds |= {offer.kind for member in members for offer in design.declarations[member].offers}
+            lost_services |= {offer.kind for member in members for offer in design.declarations[member].offers}
         if component.vital and not component.system and outage != NO_OUTAGE:
             outages[name] = outage
     return Cost(failure, outages)
@@ -130,9 +130,8 @@ def failure_findings(design: Design) -> Iterator[Finding]:
         # An outage of uploads has low severity, because the user may have chosen not to share the uploads between
         # hosts. If that choice is a mistake, another finding reports it.
         severity = Severity.LOW if outage.impact is Impact.UPLOADS else Severity.MEDIUM
-        message = (
-            f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.description}"
-        )
+        subject = "one of them" if len(names) > 1 else "it"
+        message = f"single point of failure: while {subject} is down, {outage.description}"
         yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
     slowest = max(
         (outage for _, outage in visible_outages if not outage.lasts_until_repair),
@@ -146,7 +145,7 @@ def failure_findings(design: Design) -> Iterator[Finding]:
         yield Finding(message, "promises.rto", f"promise {slowest.seconds:g}s or more")
 
 
-def _required_kinds(design: Design, component: str) -> frozenset[str]:
+def _required_services(design: Design, component: str) -> frozenset[str]:
     """Return the kinds of service that a component requires."""
     return frozenset(
         binding.offer.kind
@@ -199,9 +198,9 @@ def _candidate_changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
 
 def _with_more_hosts(spec: Spec, count: int) -> Spec:
     """Return a spec with ``count`` more hosts, which join every layer that has hosts."""
-    # The new hosts get the highest addresses of the network.
+    # The new hosts get the highest addresses of the network, below the broadcast address at index -1.
     new_hosts = tuple(
-        Host(f"more{number}", str(spec.network[-2 - number]), f"more{number}") for number in range(count)
+        Host(f"more{number}", str(spec.network[-2 - number]), zone=f"more{number}") for number in range(count)
     )
     names = tuple(host.name for host in new_hosts)
     layers = {

@@ -51,11 +51,13 @@ def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> boo
     """Where a string is expected, replace a number with its text as written. Return whether any was replaced."""
     has_converted = False
     for path in [existing_path(data, error["loc"]) for error in errors if error["type"] == "string_type"]:
-        *parents, last = path or ("",)
+        if not path:
+            continue
+        *parents, last = path
         container: Any = data
         for step in parents:
             container = container[step]
-        if path and isinstance(container[last], WrittenInt | WrittenFloat):
+        if isinstance(container[last], WrittenInt | WrittenFloat):
             container[last] = container[last].written
             has_converted = True
     return has_converted
@@ -63,6 +65,7 @@ def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> boo
 
 def _remove_invalid_parts(data: dict[str, Any], errors: Iterable[Any], placeholders: Mapping[str, Any]) -> bool:
     """Remove the invalid parts of the data. Return False if the data is invalid as a whole."""
+    # A missing top-level key has no path in the data, so the first step of the error's location is used instead.
     paths = [(existing_path(data, error["loc"]) or error["loc"][:1]) for error in errors]
     # Record the keys before any removal. A section can have one error for itself and another for one of its keys, and
     # is then already gone when the second error is handled.

@@ -16,6 +16,7 @@ from holdfast.model.ssh_keys import NEW_KEY_REMEDY, find_key_weakness
 SWITCH_S = 10.0
 # A layer that asks for more memory than this probably has a wrong unit, because few servers have that much.
 _MAX_PLAUSIBLE_MEMORY_GB = 256
+_LONGEST_USUAL_FAILOVER_S = 30
 _LOCALHOST = re.compile(r"localhost|127\.[\d.]+")
 # Each entry has a pattern for package names, the harm that those packages do, and the remedy.
 _HARMFUL_PACKAGES = (
@@ -83,8 +84,10 @@ def unknown_time_zones(spec: Spec, known_zones: Collection[str]) -> Iterator[Fin
         return
     for layer in spec.layers.values():
         for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
+            # A time zone has the form Area/City, and is the last word of the value.
             match = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
-            if match and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and match[0] not in known_zones:
+            is_time_option = re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1])
+            if match and is_time_option and match[0] not in known_zones:
                 location = ".".join(("layers", layer.name_in_file, *path))
                 yield Finding(f"unknown time zone {match[0]}", location, "timedatectl list-timezones lists them")
 
@@ -147,9 +150,10 @@ def _check_package(
     for pattern, harm, remedy in (*_HARMFUL_PACKAGES, *_list_absent_packages(debian)):
         if re.fullmatch(pattern, name):
             yield Finding(f"{name} {harm}", location, remedy)
-    server = re.sub(r"^default-|-(server|\d+)$", "", name)
+    # Reduce a package name such as default-mysql-server or postgresql-17 to the name of the product.
+    product = re.sub(r"^default-|-(server|\d+)$", "", name)
     for engine in components.values():
-        if engine.kind in ("database", "cache") and server in (engine.name, *engine.aliases):
+        if engine.kind in ("database", "cache") and product in (engine.name, *engine.aliases):
             message = f"{name} is a server: installed as a package, it has no failover and no backup"
             yield Finding(
                 message, location, f"remove it, and add the layer `{engine.kind}: {{engine: {engine.name}}}`"
@@ -169,11 +173,11 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
         yield Finding(message, f"layers.{edge.name}.interface", "remove it: the interface is found from the routes")
     if options.moved_by_provider or vip not in site.network:
         return
-    if vip in (site.network[1], site.network[-2]):
+    first_address, last_address = site.network[1], site.network[-2]
+    if vip in (first_address, last_address):
         message = f"{vip} is often the router's address: if so, using it disconnects the whole network"
-        yield Finding(
-            message, location, "choose an unused address", Severity.MEDIUM if vip == site.network[1] else Severity.LOW
-        )
+        severity = Severity.MEDIUM if vip == first_address else Severity.LOW
+        yield Finding(message, location, "choose an unused address", severity)
     subnets = group_by_key((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
     if len(subnets) > 1:
         message = (
@@ -192,7 +196,8 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
 def _check_zones(spec: Spec) -> Iterator[Finding]:
     zones = sorted({host.zone for host in spec.hosts} - {host.name for host in spec.hosts})
     # Group the names that differ only in case and separators, such as "Rack 1" and "rack1".
-    for spellings in group_by_key((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones).values():
+    spellings_by_zone = group_by_key((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones)
+    for spellings in spellings_by_zone.values():
         if len(spellings) > 1:
             yield Finding(
                 "these count as different zones", ", ".join(spellings), "if they are one zone, use the same spelling"
@@ -207,8 +212,10 @@ def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> It
         if component.kind != layer.kind
         for name in (component.name, *component.aliases)
     }
-    # The settings of an image are inside its container.
-    for path in () if getattr(layer.options, "image", "") else getattr(layer.options, "settings", ()):
+    if getattr(layer.options, "image", ""):
+        # The application runs in a container, so its settings files cannot clash with files on the host.
+        return
+    for path in getattr(layer.options, "settings", ()):
         # An engine's folder has the form /etc/ENGINE.
         if path.split("/")[2] in engine_names:
             message = f"{path} is among the files of a service that Holdfast configures"
@@ -266,13 +273,12 @@ def _check_implausible_numbers(spec: Spec) -> Iterator[Finding]:
         message = f"a switch to the other site takes up to {SWITCH_S:g} s"
         yield Finding(message, "promises.site.rto", f"promise {SWITCH_S:g}s or more")
     for layer in spec.layers.values():
-        if (
-            size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30
-        ) > _MAX_PLAUSIBLE_MEMORY_GB:
+        size_gb = max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30
+        if size_gb > _MAX_PLAUSIBLE_MEMORY_GB:
             message = f"this layer takes {size_gb} GB of memory on each of its hosts"
             yield Finding(
                 message, f"layers.{layer.name_in_file}", "check the unit, unless the servers have that much"
             )
-    if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, 30):
+    if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, _LONGEST_USUAL_FAILOVER_S):
         message = "a drill may be stopped during a failover that keeps the promised `rto`"
         yield Finding(message, "drills.stop_after", "remove it")

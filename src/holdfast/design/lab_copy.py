@@ -1,4 +1,7 @@
-"""Rewrite a cluster file for a lab: the same layers, without anything that refers to production."""
+"""Rewrite a cluster file for a lab, which is a test cluster on the operator's computer.
+
+The copy has the same layers, but nothing that refers to production.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -56,13 +59,14 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
             omitted_settings += [f"hosts.{host.name}.{key}" for key in _OMITTED_FROM_HOSTS if entry.pop(key, None)]
             entry["address"] = address_map[host.address]
         else:
-            # With WireGuard a bare address is the public one, so `_replace_values` has not replaced it.
+            # The entry is just an address. With WireGuard it is the public address, which `address_map` lacks.
             data["hosts"][host.name] = address_map[host.address]
     for name, options in data["layers"].items():
         if not options:
             continue
         layer = layers_as_written(spec.layers)[name]
         if mail_mode_of(spec, layer):
+            # In this mode, the application's mail is stored instead of being delivered.
             options["mail"] = "catch"
         dropped_keys = registry()[layer.engine].rules.dropped_in_lab
         omitted_settings += [f"layers.{name}.{key}" for key in dropped_keys if options.pop(key, None)]
@@ -86,7 +90,8 @@ def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     address_map = {
         address: str(network[int(IPv4Address(address)) % network.num_addresses]) for address in real_addresses
     }
-    if len(set(address_map.values()) - {str(network[0]), str(network[-1])}) < len(address_map):
+    usable_addresses = set(address_map.values()) - {str(network.network_address), str(network.broadcast_address)}
+    if len(usable_addresses) < len(address_map):
         raise UsageError(f"{network} is too small for these addresses: choose a --network as large as {spec.network}")
     return address_map
 

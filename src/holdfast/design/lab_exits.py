@@ -1,7 +1,7 @@
-"""Find *exits*: options in a cluster file that would connect a lab to an outside service.
+"""Find *exits*: options in a cluster file that would connect a lab (a local test cluster) to an outside service.
 
 An option refers to a service if its type is `Server`, or if it names a file that contains a URL.
-A new engine or storage is therefore covered without being listed here. Only the edge needs rules of
+A new engine or type of storage is therefore covered without being listed here. Only the edge layer needs rules of
 its own, because it uses servers that no option names, such as Let's Encrypt.
 """
 
@@ -19,13 +19,14 @@ from holdfast.model.fields import Server
 from holdfast.model.spec import Spec
 
 _ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
+# `Server` is an Annotated type. A field of that type is recognized by this validator in the field's metadata.
 _SERVER_VALIDATOR = get_args(Server)[1]
 
 
 def find_lab_exits(spec: Spec, read: Callable[[str], str], operator_address: str = "") -> Iterator[str]:
     """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
-    ``read`` returns the text of a file that the cluster file names. If the lab imitates a provider,
+    ``read`` returns the text of a file that the cluster file names. If the lab simulates a cloud provider,
     ``operator_address`` is the address of the operator's computer, which then counts as part of the lab.
     """
     yield from _find_edge_exits(spec)
@@ -52,6 +53,7 @@ def _find_servers(option: str, value: object) -> Iterator[tuple[str, str]]:
         for name, field in type(value).model_fields.items():
             content = getattr(value, name)
             if content and _SERVER_VALIDATOR in field.metadata:
+                # The slashes turn HOST:PORT into a URL without a scheme.
                 yield f"{option}.{name}", f"//{content}"
             yield from _find_servers(f"{option}.{name}", content)
     elif isinstance(value, Mapping | tuple):
@@ -74,12 +76,12 @@ def _stays_in_lab(spec: Spec, announce: Announce) -> bool:
     """Return whether the edge's option `announce` contacts only servers in the lab."""
     if not announce.command:
         return _is_in_lab(spec, announce.dns or _host_of(announce.endpoint or ""))
-    # A shell command cannot be analysed. It is accepted if it has no HTTPS URL. If it is given an API key, which may
-    # be a real one, it must also name an address in the lab.
+    # Shell commands cannot be analysed reliably, so they are accepted if they contain no HTTPS URL. Commands that
+    # receive an API key must also name an address in the lab, because the key may be valid for a real provider.
     text = " ".join(filter(None, (announce.command, announce.is_here, announce.dry_run)))
-    return "https://" not in text and (
-        not announce.key or any(_is_in_lab(spec, address) for address in _ADDRESS.findall(text))
-    )
+    if "https://" in text:
+        return False
+    return not announce.key or any(_is_in_lab(spec, address) for address in _ADDRESS.findall(text))
 
 
 def _host_of(url: str) -> str:
@@ -90,7 +92,7 @@ def _host_of(url: str) -> str:
 
 
 def _is_in_lab(spec: Spec, server: str) -> bool:
-    """Return whether a server is the lab's API, or has an address in the network of the lab's machines.
+    """Return whether a server is the lab's simulated provider API, or has an address in the lab's network.
 
     A connection to such an address cannot reach a real server, because the lab's network hides any real network
     with the same range. The floating addresses do not count as being in the lab.

@@ -96,7 +96,10 @@ def _find_port_conflicts(spec: Spec, instances: Instances, declarations: Declara
 def _find_conflicting_options(
     spec: Spec, instances: Instances, port: int, member: Member, other: Member
 ) -> Iterator[tuple[Path, Member]]:
-    """Yield the path of each option that sets a conflicting port, with the member that already uses the port."""
+    """Yield the path of each option that sets a conflicting port, with the member that already uses the port.
+
+    ``other`` is the first member on the host that listens on ``port``. It equals ``member`` if the port was free.
+    """
     if port == spec.ssh.port:
         yield ("ssh", "port"), member
     if member != other:

@@ -1,4 +1,8 @@
-"""Layout: what runs where. It is saved between applies, because the cluster file has only the desired state."""
+"""The layout records which components currently run on which hosts.
+
+`holdfast apply` saves the layout for its next run, because the cluster file describes only the desired state.
+A *member* is one component on one host.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -25,17 +29,18 @@ Locations = Mapping[str, tuple[str, ...]]
 class Layout:
     """The hosts of a cluster, and what runs on them. This is the content of ``layout.json``.
 
-    - ``layers`` and ``members``: the hosts of each layer, and of each component.
+    - ``layers``: the hosts of each layer.
+    - ``members``: the hosts of each component.
     - ``copies``: for each replicated component, the hosts that have a copy of its data.
     - ``archives``: for each component that keeps an archive, such as backups or logs, the hosts and off-site storages
       that hold the archive.
     - ``unsettled_members``: members that an unfinished apply was adding or removing. Nothing may rely on them.
     - ``transfers``: unfinished moves of an archive to another host. The initial copy is complete and the target may
-      be in use, but it lacks the data that reached the source afterwards.
+      be in use, but the target lacks the data that reached the source after that copy.
     - ``standby_site``: the second site's name, set as soon as an apply begins to add that site. ``archives`` and
       ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
-    - ``removed_site``: the name of a site that was removed. It is kept until an apply has turned the remaining site
-      into an ordinary cluster.
+    - ``removed_site``: the name of a site that was removed. The name is kept until an apply has turned the remaining
+      site into a single-site cluster.
     - ``outdated_hosts``: hosts that have missed a change of the layout, because the applies have skipped them.
     - ``highest_folder_number``: the highest site number that a standby site or a ``survivor`` has ever used. A site's
       folder of off-site backups is named after its number.
@@ -104,7 +109,7 @@ class Layout:
         )
 
     def members_missing_from(self, other: "Layout") -> frozenset[Member]:
-        """Return the members that ``other`` lacks, and those with a copy of the data here but not in ``other``."""
+        """Return this layout's members that are absent from ``other``, or that hold a data copy only here."""
         return frozenset(
             Member(component, host)
             for locations, other_locations in ((self.members, other.members), (self.copies, other.copies))
@@ -116,7 +121,8 @@ class Layout:
 
 def layout_of(design: Design) -> Layout:
     """Return the layout of a cluster that matches a design."""
-    spec, members, copies = design.spec, {}, {}
+    spec = design.spec
+    members, copies = {}, {}
     for name, engine in design.components.items():
         engine_members = design.members_of(name)
         members[name] = tuple(member.host for member in engine_members)
@@ -128,12 +134,13 @@ def layout_of(design: Design) -> Layout:
         layers,
         members,
         copies,
-        {},
+        archives={},
         wireguard=spec.wireguard,
         site_number=spec.site_number,
         debian=spec.debian,
     )
-    if spec.site or not spec.sites:
+    covers_one_site = spec.site or not spec.sites
+    if covers_one_site:
         return replace(layout, archives=_archive_locations(design))
     main_archives, standby_archives = (_archive_locations(design.at(site.name)) for site in spec.sites)
     return replace(

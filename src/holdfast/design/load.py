@@ -50,17 +50,17 @@ IGNORED_NAMES = frozenset(
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
 )
 LINK_MODE = stat.S_IFLNK | 0o777
-# Private files (see `private_files`) are identified by device and inode, so that they cannot enter a release under
-# another name.
+# Private files (see `private_files`) are identified by device and inode, so that a hard link to one is excluded too.
 FileIds = frozenset[tuple[int, int]]
 # Each file as (relative name, path, mode).
 SourceFiles = tuple[tuple[str, Path, int], ...]
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
-# During parsing, a source without a live release gets this digest. The real one is computed afterwards, because the
-# parsed spec determines which files are private.
+# During parsing, a source that has no deployed release gets this digest. Its real digest is computed afterwards,
+# because the parsed spec determines which files are private.
 _PLACEHOLDER_DIGEST = "0" * 64
 _URL_MARKER = "://"
+_known_time_zones = cache(available_timezones)
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
 _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
 
@@ -74,8 +74,9 @@ def load(path: Path, components: Components = None) -> Spec:
     parsed_spec = with_vault(replace(spec, sources=sources), read_state)
     spec = with_release_records(parsed_spec, read_state)
     problems = [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]
-    # The defaults of version 1.0 may conflict with other layers, and a live import with an edit of the file.
-    problems += find_engine_problems(spec) if spec.layers != parsed_spec.layers or spec.live_imports else ()
+    # `parse` saw neither the defaults that old layers keep from Holdfast 1.0, nor running imports. Check again.
+    if spec.layers != parsed_spec.layers or spec.live_imports:
+        problems += find_engine_problems(spec)
     if problems:
         raise SpecError(locate_problems(text, str(path), problems))
     return spec
@@ -84,13 +85,13 @@ def load(path: Path, components: Components = None) -> Spec:
 def recipe_of(file: Path, spec: Spec, source: Source, components: Components = None) -> Recipe | None:
     """Return the recipe for building a release from a source directory's current contents. Raises SourceError."""
     layer, root = spec.layers[source.name], file.resolve().parent / source.path
-    all_components, exclude = registry() if components is None else components, _exclusions(spec, source)
+    exclude = _exclusions(spec, source)
 
     def read(name: str) -> str:
         return read_small_text(root / name) if (root / name).is_file() and not is_excluded(name, exclude) else ""
 
     try:
-        return all_components[layer.engine].releases.recipe(layer, spec.debian, read)
+        return _engines(components)[layer.engine].releases.recipe(layer, spec.debian, read)
     except (OSError, ValueError) as error:
         raise SourceError(f"cannot be installed: {error}") from None
 
@@ -108,11 +109,6 @@ def weaknesses(path: Path, spec: Spec) -> tuple[Finding, ...]:
     return (*spec_weaknesses(spec), *file_findings, *unknown_time_zones(spec, _known_time_zones()))
 
 
-@cache
-def _known_time_zones() -> frozenset[str]:
-    return frozenset(available_timezones())
-
-
 def explain(path: Path) -> tuple[Setting, ...]:
     """Return every setting of a cluster file, defaults included. Raises SpecError with every error."""
     text = cluster_text(path)
@@ -122,17 +118,21 @@ def explain(path: Path) -> tuple[Setting, ...]:
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
     """Return the files that no release may contain: the cluster file, the key files it names, and backup copies."""
-    folder, engines = file.resolve().parent, registry() if components is None else components
+    folder, engines = file.resolve().parent, _engines(components)
     names = {name for layer in spec.layers.values() for name in engines[layer.engine].rules.files(layer).values()}
     names |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
-    cluster_files = {folder / name for name in (CLUSTER_FILE, file.name)}
+    key_files = {folder / Path(name).expanduser() for name in (*names, spec.ssh.key) if name}
     file_ids = set[tuple[int, int]]()
-    for path in cluster_files | {folder / Path(name).expanduser() for name in (*names, spec.ssh.key) if name}:
+    for path in {folder / CLUSTER_FILE, folder / file.name} | key_files:
         with suppress(OSError):
             pattern = re.compile(_BACKUP_COPY_PATTERN.format(re.escape(path.name)))
             copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))
             file_ids |= {_file_id(entry.lstat()) for entry in (path, *copies)} | {_file_id(path.stat())}
     return frozenset(file_ids)
+
+
+def _engines(components: Components) -> Mapping[str, Component]:
+    return registry() if components is None else components
 
 
 def _file_id(file_stat: os.stat_result) -> tuple[int, int]:
@@ -216,7 +216,7 @@ def _resolve_releases(path: Path, text: str, spec: Spec, components: Components)
 
 
 def _check_named_files(path: Path, spec: Spec, components: Components = None) -> Iterator[Problem | Finding]:
-    engines = registry() if components is None else components
+    engines = _engines(components)
     yield from check_user_files(spec, engines, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
     yield from _check_login_key(path, spec)
     for source in spec.sources.values():
@@ -322,10 +322,10 @@ def _require_directory(source: Path) -> None:
 
 
 def _read_live_release(record_file: Path) -> str:
-    """Return the digest of the live release, which overrides the source directory; "" if there is none.
+    """Return the digest of the live release, which takes precedence over the source directory; "" if there is none.
 
-    A release that has never been live on all hosts (`TRIED_KEY`) does not count. If that release failed and the
-    user has fixed the source directory, the new contents must be deployed.
+    A release that has never been live on all hosts (`TRIED_KEY`) is ignored. It may have failed, and a fix in the
+    source directory must then be deployed.
     """
     try:
         record = json.loads(record_file.read_text(encoding="utf-8"))

@@ -40,7 +40,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     draft = make_draft(data, all_components)
     sources, source_errors = _read_sources(draft.spec, all_components, data, read_source)
     sites = draft.spec.by_site
-    # Both the draft and an engine check some options of a site, such as `vip`. Report each error only once.
+    # Some options, such as `vip`, are checked twice: by `make_draft` and by an engine. Report each error only once.
     reported_messages = {error.message for error in draft.errors}
     errors = [*draft.errors, *source_errors]
     for site_spec in sites:
@@ -92,13 +92,16 @@ def _can_be_checked(instance: Instance, draft: Draft) -> bool:
     """Return whether to run an engine's own checks; they are skipped if a layer they examine is unparsable."""
     if instance.layer.name in draft.spec.layers:
         return True
+    if not draft.unparsed_layers:
+        return True
     # The component has no layer in the spec. If it is an engine, its layer may be among the unparsed ones.
-    return not draft.unparsed_layers or (not instance.component.kind and bool(draft.spec.layers))
+    is_engine = bool(instance.component.kind)
+    return not is_engine and bool(draft.spec.layers)
 
 
 def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
     # Invalid values are removed from a layer before its engine checks it. The engine's errors are dropped if they
-    # may merely result from that removal.
+    # may merely result from that removal. An option's path is ("layers", LAYER, OPTION), so [:2] is its layer's path.
     paths_with_errors = {error.path[:2] for error in draft.errors}
     paths_with_invalid_values = {error.path[:2] for error in draft.errors if not error.on_key}
     for instance in instances:

@@ -1,4 +1,8 @@
-"""The files in ``.holdfast`` that record each layer's releases, and what follows from them for a spec."""
+"""The files in ``.holdfast`` that record which release of each application is deployed.
+
+A record also shows whether Holdfast 1.0 first deployed the application. If so, the application keeps the default
+options of that version.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -7,9 +11,9 @@ from types import MappingProxyType
 
 from holdfast.model.spec import Spec
 
-# This key is set if the release was selected, but has never been live on all hosts.
+# A record has this key if its release was selected for deployment, but has never run on all hosts.
 TRIED_KEY = "tried"
-# This key is set unless version 1.0 made the layer's first release.
+# A record has this key if the application was first deployed by a version of Holdfast after 1.0.
 AFTER_1_0_KEY = "after_1_0"
 
 
@@ -19,7 +23,7 @@ def release_file(folder: Path, layer: str) -> Path:
 
 
 def with_release_records(spec: Spec, read_state: Callable[[str], Mapping[str, object]]) -> Spec:
-    """Return the spec in which the layers that version 1.0 first released keep that version's defaults.
+    """Return the spec with the defaults of Holdfast 1.0 for each layer that was first deployed by that version.
 
     ``read_state`` returns the values of a file in ``.holdfast``, or {} if there is no such file.
     """

@@ -22,8 +22,8 @@ from holdfast.model.parts import (
 def render_design(design: Design) -> dict[str, str]:
     """Return the text of every file of the design, keyed by a path such as ``HOST/etc/…``.
 
-    For each host, the result also has a file ``HOST/PARTS.txt`` that lists the host's parts. Secrets and certificates
-    appear as placeholders (``@@name@@``), never as values.
+    For each host, the result also has a file ``HOST/PARTS.txt`` that lists the host's parts: its packages, users,
+    files, units and so on. Secrets and certificates appear as placeholders (``@@name@@``), never as values.
     """
     files: dict[str, str] = {}
     for host in design.spec.hosts:
@@ -39,7 +39,7 @@ def render_design(design: Design) -> dict[str, str]:
 
 
 def describe_part(part: Part) -> str:
-    """Describe a part in one line; return "" for parts that exist only on the operator's side."""
+    """Describe a part in one line; return "" for parts that exist only on the operator's computer."""
     match part:
         case Package():
             return f"package {part.name}" + (" (on physical servers)" if part.physical_only else "")

@@ -19,7 +19,10 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
     layer_entry = definitions.pop("LayerEntry")
     all_components = registry() if components is None else components
     variants_by_kind = {
-        kind: [_engine_schema(all_components[name], name == names[0], layer_entry, definitions) for name in names]
+        kind: [
+            _engine_schema(all_components[name], layer_entry, definitions, is_default=name == names[0])
+            for name in names
+        ]
         for kind, names in engines_by_kind(all_components).items()
     }
     layers = {
@@ -63,8 +66,9 @@ def _require_kind(variant: dict[str, Any]) -> dict[str, Any]:
 
 
 def _engine_schema(
-    component: Component, is_default: bool, layer_entry: dict[str, Any], definitions: dict[str, Any]
+    component: Component, layer_entry: dict[str, Any], definitions: dict[str, Any], is_default: bool
 ) -> dict[str, Any]:
+    """Return the schema of a layer that uses this engine, and add the engine's nested models to ``definitions``."""
     options = component.options.model_json_schema(ref_template=f"#/$defs/{component.name}.{{model}}")
     for name, body in options.pop("$defs", {}).items():
         definitions[f"{component.name}.{name}"] = body
@@ -97,6 +101,7 @@ def _is_generated_key(key: str, value: Any) -> bool:
 
 
 def _resolve_variants(root: Mapping[str, Any], node: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return a schema and all its anyOf and oneOf branches, with references resolved."""
     if "$ref" in node:
         return _resolve_variants(root, root["$defs"][node["$ref"].removeprefix("#/$defs/")])
     branches = [branch for keyword in ("anyOf", "oneOf") for branch in node.get(keyword, ())]

@@ -1,4 +1,4 @@
-"""The findings of `holdfast check` for a cluster with two sites."""
+"""The findings of `holdfast check` for a cluster with two sites. The site that takes writes is "in charge"."""
 
 from collections.abc import Iterator
 from itertools import permutations
@@ -85,5 +85,6 @@ def format_cross_site_ports(design: Design) -> str:
     cross_site_flows = (
         flow for flow in design.flows if flow.source and site_by_host[flow.source] != site_by_host[flow.target]
     )
+    # With WireGuard, only the connections outside the tunnel are visible to the network between the sites.
     ports = {(flow.port, flow.protocol) for flow in cross_site_flows if flow.outside or not design.spec.wireguard}
     return ", ".join(f"{port}/{protocol}" for port, protocol in sorted(ports))

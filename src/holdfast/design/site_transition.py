@@ -1,4 +1,8 @@
-"""Add or remove a whole site: decide which edits are safe, and plan the removal of a site."""
+"""Add or remove a whole site: decide which edits of the cluster file are safe, and plan the removal of a site.
+
+A `Layout` records what currently runs on which host. A `Design` is the desired state. An *obstacle* is a message that
+explains why `holdfast apply` refuses a change.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -78,7 +82,7 @@ def _keep_number_message(site_layout: Layout, key: str = "site_number") -> str:
 
 
 def _site_identity_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]:
-    """Refuse to rename or swap the sites, to renumber the standby, or to move a host to the other site."""
+    """Yield an obstacle if the sites are renamed or swapped, the standby is renumbered, or a host changes sites."""
     if (current.sites, current.standby_site) != (target_layout.sites, target_layout.standby_site):
         yield (
             f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby_site} keeps `standby: true` "
@@ -107,9 +111,10 @@ def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozense
     if len(remaining) != 1 or current.removed_site in remaining:
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
         return
-    remaining_layout, target_layout = current.at(*remaining), layout_of(target)
-    # As a rule, the apply that removes a site must not move members. The exception is a change of hosts that was
-    # interrupted by the loss of that site: such a change can only finish together with the removal.
+    (remaining_site,) = remaining
+    remaining_layout, target_layout = current.at(remaining_site), layout_of(target)
+    # As a rule, the apply that removes a site must not move components between hosts. The exception is a move that
+    # was interrupted by the loss of that site: such a move can only finish together with the removal.
     may_move_members = current.unsettled_members or current.transfers or current.removed_site
     if remaining_layout.site_number != target_layout.site_number:
         yield _keep_number_message(remaining_layout)
@@ -120,6 +125,7 @@ def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozense
 
 
 def _other_change_obstacles(remaining_layout: Layout, target_layout: Layout) -> Iterator[str]:
+    """Yield an obstacle if the edit that removes a site also changes the remaining site."""
     if remaining_layout.layers.keys() != target_layout.layers.keys() or not has_same_placement(
         replace(remaining_layout, archives={}), target_layout
     ):
@@ -158,7 +164,7 @@ def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
 def removal_phase(current: Layout, target: Design) -> Phase:
     """Return the phase that removes a site. The caller must have checked `site_obstacles`.
 
-    The phase's ``before`` design is used only to query and stop members. It always lists the remaining site first.
+    The phase's ``before`` design is used only to query and stop services. It always lists the remaining site first.
     """
     (remaining_site,) = _remaining_sites(current, target)
     spec = target.spec

@@ -27,7 +27,8 @@ def site_number_of(document: Document, standby: bool) -> int:
 
 def find_site_errors(document: Document) -> Iterator[FieldProblem]:
     """Yield the errors that prevent dividing a document's hosts into its sites."""
-    if document.sites and sorted(site.standby for site in document.sites.values()) != [False, True]:
+    standby_sites = [site for site in document.sites.values() if site.standby]
+    if document.sites and (len(document.sites) != 2 or len(standby_sites) != 1):
         hint = "write `sites: {north: {}, south: {standby: true}}`"
         yield FieldProblem(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
         return
@@ -48,6 +49,7 @@ def with_sites(spec: Spec, document: Document) -> Spec:
     """Return the spec extended with the document's sites. `find_site_errors` must have found nothing."""
     hosts = tuple(replace(host, site=site_of(document, host.name)) for host in spec.hosts)
     sites = []
+    # The standby site comes last.
     for name, entry in sorted(document.sites.items(), key=lambda item: item[1].standby):
         # The top-level `network` and the edge's `vip` are defaults for the first site only.
         network, vip = (None, None) if entry.standby else (document.network, spec.edge.vip)

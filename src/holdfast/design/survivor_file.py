@@ -1,4 +1,4 @@
-"""Rewrite a cluster file for the only surviving host."""
+"""Rewrite a cluster file so that one host can continue alone after all other hosts were lost."""
 
 from io import StringIO
 from typing import Any
@@ -20,12 +20,13 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     survivor, both sides would archive different data under the same names.
     """
     yaml = yaml_editor()
+    # Do not wrap long lines.
     yaml.width = 4096
     document = yaml.load(text)
     for name in set(document["hosts"]) - {survivor}:
         del document["hosts"][name]
-    # State the network explicitly, because the tunnel addresses are derived from it. Its default depends on the hosts
-    # and the site number, and both change here.
+    # State the network explicitly, because the tunnel addresses are derived from it. The default network depends on
+    # the hosts and the site number, and both change here.
     document["network"] = str(spec.network)
     if offsite_folder_of(spec):
         document["site_number"] = next_site_number

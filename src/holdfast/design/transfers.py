@@ -1,8 +1,8 @@
 """Plan the transfers of history between hosts.
 
 A host's history is the backups, logs or metrics that it has collected. When a layer that keeps a history gets a new
-host, a transfer copies the history there from one of the layer's old hosts. A layout's ``archives`` list the
-locations of each component's history.
+host, a transfer copies the history there from one of the layer's old hosts. A `Layout` records what runs on
+which host. Its field ``archives`` lists the locations of each component's history.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,7 +17,7 @@ from holdfast.model.history import Transfer
 def plan_transfers(
     current: Layout, desired: Layout, leaving_early: set[str], new_names: Mapping[str, str]
 ) -> tuple[Transfer, ...]:
-    """Return the transfers begun by an earlier apply, then the new ones.
+    """Return the unfinished transfers of an earlier `holdfast apply`, followed by the new ones that are needed.
 
     ``leaving_early`` has the hosts that leave before any transfer can run. ``new_names`` maps the old name of each
     renamed host to its new one.
@@ -30,9 +30,8 @@ def plan_transfers(
     available_hosts = {host.name for host in current.hosts} - leaving_early
     for component, locations in current.archives.items():
         new_hosts = history_hosts(desired, component)
-        hosts_with_copy = {new_names.get(name, name) for name in locations} | _target_hosts(
-            current.transfers, component
-        )
+        hosts_with_copy = {new_names.get(name, name) for name in locations}
+        hosts_with_copy |= _target_hosts(current.transfers, component)
         # Prefer sources that are leaving the layer: each may hold data that the others have missed.
         sources = sorted((name for name in locations if name in available_hosts), key=lambda name: name in new_hosts)
         targets = (host for host in new_hosts if host not in hosts_with_copy)
@@ -48,15 +47,17 @@ def history_hosts(layout: Layout, component: str) -> tuple[str, ...]:
 def final_hosts(final_design: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield each layer that has a history, with the hosts that store that history in ``final_design``.
 
-    The intermediate designs must name these hosts explicitly. Those designs have more hosts
-    than ``final_design``, so a layer that chooses its own hosts could otherwise choose different ones.
+    While hosts are replaced, the cluster passes through intermediate designs that have both the old and the new
+    hosts. A layer that chooses its own hosts might choose differently there, so those designs must name the hosts.
     """
     desired = layout_of(final_design)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]
     for component in final_design.components:
         if any(history_hosts(site, component) for site in sites):
             layer = layer_of(final_design, component)
-            hosts = (host for site in sites for host in history_hosts(site, component) or site.layers.get(layer, ()))
+            hosts: list[str] = []
+            for site in sites:
+                hosts += history_hosts(site, component) or site.layers.get(layer, ())
             yield layer, tuple(hosts)
 
 
@@ -73,7 +74,8 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
     """
     if end.standby_site:
         with_transfers = replace(end, transfers=transfers)
-        sites = (*(end.sites - {end.standby_site}), end.standby_site)
+        main_sites = end.sites - {end.standby_site}
+        sites = (*main_sites, end.standby_site)
         first, second = (
             layout_during_transfers(start.at(site), end.at(site), with_transfers.at(site).transfers) for site in sites
         )
@@ -81,9 +83,11 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
         return replace(end, archives=first.archives, standby_archives=second.archives, transfers=begun_transfers)
     archives = dict(end.archives)
     for component in {transfer.component for transfer in transfers}:
-        hosts, targets = history_hosts(start, component), _target_hosts(transfers, component)
+        old_hosts, targets = history_hosts(start, component), _target_hosts(transfers, component)
         # Keep the off-site locations, and those hosts that are still in the cluster.
-        old_locations = (name for name in start.archives[component] if name in end.host_names or name not in hosts)
+        old_locations = (
+            name for name in start.archives[component] if name in end.host_names or name not in old_hosts
+        )
         archives[component] = tuple(
             name for name in dict.fromkeys((*old_locations, *archives[component])) if name not in targets
         )

@@ -1,11 +1,10 @@
-"""Plan the intermediate designs that a running cluster passes through when members change hosts.
+"""Plan the intermediate designs that a running cluster passes through when components move to other hosts.
 
-The cluster first grows to all old and new members, and then removes the old ones, a minority at a time. A member
-leaves before the cluster grows only if its host is dead, or must give up its name or address to a new host.
-Backups, logs and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
+A *member* is one component on one host. The cluster first adds all new members, and then removes the old ones, a
+minority at a time. An old member leaves earlier only if its host is dead, or changes its name or address.
+Backups, logs and metrics (the *history*) are copied in the first phase, while their old hosts still exist.
 
-With two sites, both take these steps together, but each site has its own quorums, its own copies of the data and its
-own history: see `phases_by_site`.
+Two sites take these steps together, but each has its own quorums, data copies and history: see `phases_by_site`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -43,11 +42,13 @@ class Phase:
 
     def at(self, site: str) -> "Phase":
         """Return the part of this phase that concerns one site, or the whole phase if ``site`` is empty."""
+        if not site:
+            return self
         before, after = self.before.at(site), self.after.at(site)
         leaving, joining = self.leaving.intersection(before.members), self.joining.intersection(after.members)
         released = tuple(host for host in self.released if host.site == site)
         transfers = tuple(transfer for transfer in self.transfers if after.members_on(transfer.target))
-        return Phase(self.start.at(site), before, after, leaving, released, joining, transfers) if site else self
+        return Phase(self.start.at(site), before, after, leaving, released, joining, transfers)
 
     def staying_members(self, component: str) -> tuple[Member, ...]:
         """Return the component's members that have a complete copy of the data throughout this phase."""
@@ -61,8 +62,8 @@ class Phase:
         """
         candidates = {}
         for name in self.regrouped_components:
-            final_leaders = {member.host for member in target.members_of(name) if target.declarations[member].offers}
             # A member that offers no service is an arbitrator: it votes, but cannot lead.
+            final_leaders = {member.host for member in target.members_of(name) if target.declarations[member].offers}
             eligible_hosts = (
                 member.host for member in self.staying_members(name) if self.after.declarations[member].offers
             )
@@ -159,7 +160,7 @@ def dead_hosts(current: Layout, target: Design, excluded_hosts: frozenset[str]) 
 
 
 def _layers(design: Design) -> dict[str, Layer]:
-    """Return the layers of a design, plus one for each replicated component that chose its own hosts."""
+    """Return the layers of a design, plus one for each replicated component that the file has no layer for."""
     layers = dict(design.spec.layers)
     for component, hosts in layout_of(design).copies.items():
         layer = design.context_of(component).layer
@@ -173,9 +174,8 @@ def _old_and_retained_hosts(
 ) -> tuple[dict[str, tuple[str, ...]], Locations]:
     """Return two mappings by layer: the current hosts, and those that are retained while the cluster grows."""
     old_hosts, retained_hosts = {}, {}
-    # Retain only hosts with a settled member. (A member is unsettled if an unfinished apply was adding or removing
-    # it.) A layer may name a host on which its engine has no member. Without this check, the layer would retain such
-    # a host even if the host is already leaving.
+    # A member is settled unless an unfinished apply was adding or removing it. A host without any settled member is
+    # already leaving, so no layer retains it, not even a layer that names the host but has no member there.
     settled_hosts = {
         host
         for name, hosts in current.members.items()
@@ -378,6 +378,7 @@ def _describe_arrivals(phase: Phase) -> Iterator[str]:
             is_incoming = transfer.component == component and transfer.target in locations
             if is_incoming and phase.after.members_on(transfer.source):
                 yield f"{transfer.target} gets the history of layer {layer} from {transfer.source}"
+    # A certificate without a `purpose` only identifies a server, and is signed by the CA that users import.
     old_addresses = {cert.name: cert.addresses for cert in phase.before.certificates() if not cert.purpose}
     if any(
         set(cert.addresses) - set(old_addresses.get(cert.name, cert.addresses)) for cert in phase.after.certificates()

@@ -47,7 +47,9 @@ def with_tunnel_addresses(document: Document) -> Document:
 
 def default_address(host: str, network: IPv4Network) -> str:
     """Derive an address from the host's name alone, so that adding or removing other hosts never changes it."""
-    return str(network[1 + crc32(host.encode()) % (network.num_addresses - 2)])
+    # The first and the last address of a network cannot be given to a host.
+    usable_count = network.num_addresses - 2
+    return str(network[1 + crc32(host.encode()) % usable_count])
 
 
 def _site_network(document: Document, host: str) -> IPv4Network:
@@ -67,7 +69,9 @@ def _site_network(document: Document, host: str) -> IPv4Network:
         for host_name, address in addresses_of(document).items()
         if site_of(document, host_name) == name
     }
-    return (site and site.network) or configured_network or network_of(default_network, addresses)
+    if site and site.network:
+        return site.network
+    return configured_network or network_of(default_network, addresses)
 
 
 def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldProblem]:
@@ -89,11 +93,10 @@ def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[
         if entry.address and is_public(entry.address):
             message = f"address {entry.address} of host {name} is public, but a tunnel address must be private"
             yield FieldProblem(("hosts", name, "address"), message, "leave it out, or use a private one")
-    for public, (owner, *others) in group_by_key((entry.public, name) for name, entry in entries.items()).items():
-        message = f"duplicate public address {public}: host {owner} already has it"
-        yield from (
-            FieldProblem(("hosts", name, "public"), message, "each host needs its own") for name in others if public
-        )
+    hosts_by_public_address = group_by_key((entry.public, name) for name, entry in entries.items() if entry.public)
+    for address, (owner, *others) in hosts_by_public_address.items():
+        message = f"duplicate public address {address}: host {owner} already has it"
+        yield from (FieldProblem(("hosts", name, "public"), message, "each host needs its own") for name in others)
 
 
 def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldProblem]:

@@ -28,16 +28,21 @@ def check_user_files(
             try:
                 texts[key] = read(path)
             except SourceError as error:
-                # The key of a nested option has dots between its steps, as in "to.0.s3.ca". The last step may be a
-                # file's path, as in "settings.config/app.ini". Such a key is split only at its first dot.
-                steps = tuple(
-                    int(step) if step.isdigit() else step for step in key.split(".", 1 if "/" in key else -1)
-                )
+                steps = _split_option_key(key)
                 option_path = ("layers", layer.name, *steps)
                 message, hint = _unreadable_file_message(key, path, error)
                 yield Problem(option_path, f"{steps[-1]} of layer {layer.name}: {message}", hint)
         if len(texts) == len(file_paths):
             yield from component.rules.check_files(spec, layer, texts, now)
+
+
+def _split_option_key(key: str) -> list[str | int]:
+    """Split the key of a nested option, such as "to.0.s3.ca", into mapping keys and list indexes.
+
+    A key that ends with a file's path, such as "settings.config/app.ini", is split only at its first dot.
+    """
+    steps = key.split(".", maxsplit=1) if "/" in key else key.split(".")
+    return [int(step) if step.isdigit() else step for step in steps]
 
 
 def _unreadable_file_message(option: str, path: str, error: SourceError) -> tuple[str, str]:
@@ -48,7 +53,8 @@ def _unreadable_file_message(option: str, path: str, error: SourceError) -> tupl
     hint = "this option takes the name of a file beside the cluster file: put the secret there"
     if option.endswith("password"):
         return f"the file with the password {error.message}", hint
-    if re.search(r"://|-----BEGIN|^(?=.*\d)[\w+/=-]{20,}$", path):
+    looks_like_url_key_or_token = re.search(r"://|-----BEGIN|^(?=.*\d)[\w+/=-]{20,}$", path)
+    if looks_like_url_key_or_token:
         return f"the file {error.message}", hint
     return f"{quote_input(path)} {error.message}", error.hint
 
@@ -58,7 +64,7 @@ def source_folder_findings(
 ) -> Iterator[Finding]:
     """Yield a finding if the source folder holds more than the application. Both paths must be resolved."""
     location, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
-    # With the option `exclude`, the user has chosen what stays on this computer.
+    # If `exclude` is set, the user has already decided which files are uploaded, and needs no warning.
     if cluster_file.is_relative_to(folder) and not exclude:
         message = f"{quote_input(source.path)} is also the folder of this file: everything in it goes to the servers"
         yield Finding(message, location, f"{remedy}, or add `exclude`. (This file and its keys are left out.)")

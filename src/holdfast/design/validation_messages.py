@@ -26,7 +26,7 @@ _EXPECTED_TYPES = {
 }
 _NUMERIC_TYPES = {"a whole number", "a number"}
 
-# Examples for the places that users often get wrong: (section, depth) → example.
+# Examples for the places that users often get wrong, keyed by the top-level key and the length of the path.
 _EXAMPLES = {
     ("hosts", 1): "hosts: {a: 10.0.0.11, b: 10.0.0.12}",
     ("hosts", 2): "a: 10.0.0.11, or a: {address: 10.0.0.11, zone: rack1}",
@@ -59,8 +59,8 @@ class FieldProblem(Problem):
     """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
     - ``missing_key``: the key whose absence the error reports.
-    - ``is_empty_section``: whether a required section is empty. The user may then have indented the section's keys
-      too little, so that they appear as its siblings.
+    - ``is_empty_section``: whether a required section is empty. A likely cause is that the section's keys are not
+      indented, so that they are read as siblings of the section.
     - ``undefined_name``: a name that the file uses but does not define. Only the first error about it is reported.
     """
 
@@ -108,11 +108,11 @@ def drop_consequences(errors: Iterable[FieldProblem]) -> tuple[FieldProblem, ...
         return is_below_bad_key or is_beside_empty or bool(error.missing_key and (is_misspelt or is_misplaced))
 
     first_by_undefined_name = {error.undefined_name: error for error in reversed(all_errors) if error.undefined_name}
-    return tuple(
-        error
-        for error in all_errors
-        if not is_consequence(error) and first_by_undefined_name.get(error.undefined_name, error) is error
-    )
+
+    def is_repetition(error: FieldProblem) -> bool:
+        return bool(error.undefined_name) and error is not first_by_undefined_name[error.undefined_name]
+
+    return tuple(error for error in all_errors if not is_consequence(error) and not is_repetition(error))
 
 
 def existing_path(data: Any, loc: Iterable[Any]) -> Path:
@@ -175,7 +175,8 @@ def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldProblem
 
 def _no_value_error(path: Path, expected: str) -> FieldProblem:
     example = _EXAMPLES.get((str(path[0]), len(path)))
-    omit_hint = "" if example or path[-1] in _REQUIRED_KEYS or isinstance(path[-1], int) else ", or leave it out"
+    is_optional_key = not isinstance(path[-1], int) and path[-1] not in _REQUIRED_KEYS
+    omit_hint = ", or leave it out" if is_optional_key and not example else ""
     if expected == "a mapping of keys":
         hint = f"indent its keys below it{omit_hint}" + (f", for example {example}" if example else "")
         return FieldProblem(path, f"{describe_path(path)} has no value", hint, is_empty_section=True)
@@ -185,14 +186,16 @@ def _no_value_error(path: Path, expected: str) -> FieldProblem:
 def _value_error(path: Path, errors: list[Any]) -> FieldProblem:
     expected_types = [_EXPECTED_TYPES[error["type"]] for error in errors if error["type"] in _EXPECTED_TYPES]
     if not expected_types and all(error["input"] is None for error in errors):
-        return _no_value_error(path, "")
+        return _no_value_error(path, expected="")
     if len(expected_types) == len(errors):
         return _wrong_type_error(path, list(dict.fromkeys(expected_types)), errors[0]["input"])
-    # A value that may have several types gets one error for each of them.
+    # If a value may have several types, Pydantic reports one error for each type. Combine these errors into one.
     texts = sorted({_error_text(error) for error in errors if error["type"] not in _EXPECTED_TYPES})
     if len(texts) + len(expected_types) > 1 and all(text.startswith("must be ") for text in texts):
-        return FieldProblem(path, f"{describe_path(path)} {' or '.join([*texts, *dict.fromkeys(expected_types)])}")
-    text, hint = texts[0], next(filter(None, map(_hint, errors)), "")
+        alternatives = [*texts, *dict.fromkeys(expected_types)]
+        return FieldProblem(path, f"{describe_path(path)} {' or '.join(alternatives)}")
+    text = texts[0]
+    hint = next((hint for hint in map(_hint, errors) if hint), "")
     separator = "" if text.startswith(("must ", "cannot ")) else ":"
     return FieldProblem(path, f"{describe_path(path)}{separator} {text}", hint)
 
@@ -214,6 +217,7 @@ def _describe_type(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
+        # From 2**53 upwards, a float cannot represent every whole number.
         return "a number with a decimal point" if abs(value) < 2**53 else "a number this large"
     names = {str: "text", int: "a number", dict: "a mapping", list: "a list"}
     return names.get(type(value), type(value).__name__)

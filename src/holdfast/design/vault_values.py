@@ -1,4 +1,4 @@
-"""Complete a spec with the values that are stored in the vault rather than in the cluster file."""
+"""Complete a spec with values from the vault, the local file that holds the cluster's secrets and some state."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -20,6 +20,7 @@ def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> 
     ``read_state_file`` returns the contents of a JSON file in the cluster's state folder, or {}.
     """
     vault = read_state_file("vault.json")
+    # The layout records what runs where. After all servers were lost, only the former layout exists.
     layout = read_state_file("layout.json") or read_state_file("former-layout.json")
     variables: dict[str, tuple[str, ...]] = {}
     for name in sorted(vault):

@@ -6,17 +6,25 @@ from ruamel.yaml.constructor import RoundTripConstructor
 from ruamel.yaml.nodes import ScalarNode
 
 
-class _Constructor(RoundTripConstructor):
+class _SpellingPreservingConstructor(RoundTripConstructor):
     def construct_written_bool(self, node: ScalarNode) -> object:
-        """Keep a spelling such as False, which matters in an environment variable."""
-        return self.construct_yaml_sbool(node) if node.value.islower() else TaggedScalar(node.value, tag=node.tag)
+        """Load a boolean so that it is dumped in its original spelling.
+
+        By default, False would be dumped as false, which would change the value of an environment variable.
+        """
+        if node.value.islower():
+            return self.construct_yaml_sbool(node)
+        return TaggedScalar(node.value, tag=node.tag)
 
 
-_Constructor.add_constructor("tag:yaml.org,2002:bool", _Constructor.construct_written_bool)
+_SpellingPreservingConstructor.add_constructor(
+    "tag:yaml.org,2002:bool", _SpellingPreservingConstructor.construct_written_bool
+)
 
 
 def yaml_editor() -> YAML:
     """Return a loader and dumper that keeps comments, quotes and the spelling of booleans."""
     yaml = YAML()
-    yaml.Constructor, yaml.preserve_quotes = _Constructor, True
+    yaml.Constructor = _SpellingPreservingConstructor
+    yaml.preserve_quotes = True
     return yaml

@@ -154,8 +154,8 @@ def to_plain_data(node: Node, path: Path = ()) -> Any:
         return {key: to_plain_data(entry.node, (*path, key)) for key, entry in node.value.items()}
     if isinstance(node.value, tuple):
         return [to_plain_data(item) for item in node.value]
-    # A program may accept "False" but not "false". Unlike a number, a bool cannot carry its spelling.
-    is_variable = len(path) == 4 and path[::2] == ("layers", "environment")
+    # In layers.LAYER.environment.NAME, a boolean stays text as written: a program may accept "False" but not "false".
+    is_variable = len(path) == 4 and path[0] == "layers" and path[2] == "environment"
     return node.written if is_variable and isinstance(node.value, bool) else node.value
 
 
@@ -233,13 +233,13 @@ def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, st
     YAML reads a line without "key: value" as a string that continues on the next line, where the error then appears.
     """
     at, lines = error.at, text.splitlines()
-    line_numbers = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
-    for number in (*line_numbers[-1:], *([at.line] if at.line <= len(lines) else [])):
-        if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
+    earlier_numbers = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
+    for number in (*earlier_numbers[-1:], at.line):
+        if number <= len(lines) and (match := _KEY_WITHOUT_SPACE.match(lines[number - 1])):
             return (Mark(number, match.end()), *_MISSING_SPACE_ERROR)
-    previous_line = lines[line_numbers[-1] - 1] if line_numbers else ""
+    previous_line = lines[earlier_numbers[-1] - 1] if earlier_numbers else ""
     if error.follows_misread_line and previous_line and not _STRUCTURED_LINE.search(previous_line):
-        mark = Mark(line_numbers[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
+        mark = Mark(earlier_numbers[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
         return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None
 
@@ -360,12 +360,13 @@ class _Builder:
         if not isinstance(event, ScalarEvent):
             hint = "quote text that begins with '*', '{' or '['"
             raise _FatalSyntaxError(at, "a key must be plain text, not a list, mapping or alias", hint)
-        # A key is always text. If it has a forbidden character, `_read_scalar` records an error and gives "".
-        name = "" if self._read_scalar(event, at).value == "" else _join_surrogates(event.value)
+        # A key is always used as written. If it has a forbidden character, an error is recorded and the key is "".
+        name = self._read_scalar(event, at).written
         node = self._read_node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
             hint = "to reuse a value, give it an anchor (&name) and refer to it with an alias (*name)"
             self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
+        # Inside { }, YAML reads "key:value" as a key without a value. Report the missing space, and split the text.
         if node.value is None and event.style is None and (match := _KEY_WITHOUT_SPACE.match(name)):
             self.errors.append((Mark(at.line, at.column + match.end() - 1), *_MISSING_SPACE_ERROR))
             name, node = name[: match.end() - 1], Node(at, parse_scalar(name[match.end() :]))
