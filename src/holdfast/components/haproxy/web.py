@@ -14,8 +14,8 @@ HEALTH_PORT = 7902
 # The port on which the balancer accepts requests from other edge hosts.
 WEB_PORT = 7906
 USER = "haproxy"
-# The path prefix of the Unix sockets through which the local edge proxy sends requests. On one socket, the balancer
-# chooses any server. There is also one socket per application host, which prefers the server on that host.
+# The path prefix of the Unix sockets through which the local edge proxy sends requests to the balancer. A request on
+# the general socket may go to any server. Each application host also has a socket that prefers that host's server.
 SOCKETS = "/run/haproxy/web"
 DRAIN_PROGRAM = "/usr/local/lib/holdfast/edge-drain"
 LEAVE_PROGRAM = "/usr/local/lib/holdfast/edge-leave"
@@ -24,9 +24,9 @@ RUN_DIR = "/run/holdfast-edge"
 CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 # Marker files: a server gets no new requests while a file with its name exists here.
 DRAINED_DIR = f"{RUN_DIR}/drained"
-# This marker exists while servers are changed one by one. It tells the edge proxy that two releases may be in use.
+# This file exists during a rolling update. It tells the edge proxy that two releases may be in use.
 CHANGING_FLAG = f"{RUN_DIR}/changing"
-# Sends a command to the balancer. A failure is ignored, because a balancer that does not run gets no requests.
+# Sends the command in $0 to the balancer. A failure is ignored, because a stopped balancer needs no draining.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 # Some programs recognise these headers only as spelled here. By default the balancer lowercases all header names.
 HEADER_SPELLINGS = (
@@ -39,7 +39,7 @@ HEADER_SPELLINGS = (
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application, for the template.
+    """An application as the template `web.cfg.j2` sees it.
 
     - ``health``, ``health_host``: the path and the Host header of its health check.
     - ``servers``: its servers, by the names that `servers_by_name` gives them.
@@ -68,7 +68,7 @@ def is_edge(spec: Spec, host: Host) -> bool:
 def declare(spec: Spec, host: Host) -> Declaration:
     """Declare which application servers this host needs.
 
-    An edge host needs all of them. Any other host needs only its own, to check their health.
+    An edge host needs all servers. Any other host needs only the servers that it runs, to check their health.
     """
     if not spec.of_kind("edge"):
         return Declaration()
@@ -78,8 +78,8 @@ def declare(spec: Spec, host: Host) -> Declaration:
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.
     offer = Offer(BalancerTerms(SOCKETS, CHANGING_FLAG, modes.MODES_DIR), WEB_PORT, unauthenticated=True)
     needs = (Need("http", starts_first=False),)
-    switches = Peer(modes.PORT, "maintenance switches", between_sites=True)
-    return Declaration((offer,), needs, (*peers, switches), identities=(modes.TLS_IDENTITY,))
+    maintenance_peer = Peer(modes.PORT, "maintenance switches", between_sites=True)
+    return Declaration((offer,), needs, (*peers, maintenance_peer), identities=(modes.TLS_IDENTITY,))
 
 
 def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
@@ -121,8 +121,8 @@ def drain(context: Context, server: Member) -> Drain | None:
 def drain_host(context: Context) -> Drain | None:
     """Return the commands that make all edge hosts stop and resume sending new requests to this host.
 
-    Requests in progress continue. The commands disable and enable the two checks of each local application
-    (see `web.cfg.j2`). While these checks are disabled, this host tells the edge hosts that the application is down.
+    Requests in progress continue. `web.cfg.j2` defines two health checks for each local application, named "first"
+    and "second". The drain disables both, so that this host reports the application as down to the edge hosts.
     """
     checks = [
         f"here_{application.name}/{check_name}"
