@@ -7,10 +7,10 @@ from holdfast.model.contract import Component, on_all_hosts
 component = Component(
     name="hardware",
     purpose="early warning of failing disks, memory and network cards",
-    place=on_all_hosts,  # The Design cannot distinguish virtual from physical hosts.
+    place=on_all_hosts,  # The cluster file does not say which hosts are physical.
     build=build,
     probes=probes,
-    # Not vital: an apply is needed to move work away from a failing disk, so such a disk must not block applies.
+    # A failing disk must not block `holdfast apply`, which the operator needs in order to move work off that host.
     vital=False,
     system=True,
 )

@@ -11,7 +11,7 @@ REPORT = f"/var/lib/{NAME}/report.json"
 
 
 def build(_context: Context) -> tuple[Part, ...]:
-    """Return the parts of one host."""
+    """Return the package, the service and the timer to install on a host."""
     service = render(__package__, "service.j2", node=NODE, name=NAME, report=REPORT)
     return (
         # smartd is masked, because its unit would fail on a host without a supported disk.

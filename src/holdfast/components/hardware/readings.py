@@ -1,4 +1,4 @@
-"""Turn the report on a server's devices into a reading."""
+"""Judge a server's hardware from the report on its devices, which `service/history.py` builds."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -10,12 +10,12 @@ Device = Mapping[str, Any]
 
 # A report is stale at this age, which is three intervals of the timer.
 STALE_S = 1800
-# New errors per week that are normal for healthy devices. Any other counter causes a warning at its first error.
+# The number of new errors per week that is normal for a healthy device. Counters not listed here tolerate none.
 TOLERATED_WEEKLY_ERRORS = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
 # These counters mean that data cannot be read now, so they cause a warning even if they do not grow.
 ALWAYS_WARN_COUNTERS = ("pending sectors", "mismatched sectors")
-# During a disk's first week in this host, these counters cause a warning even if they do not grow, because it is not
-# yet known whether they are stable.
+# These counters show past damage, which is tolerated as long as it does not spread. That cannot be judged during a
+# disk's first week in this host, so in that week any count above zero causes a warning.
 DAMAGE_COUNTERS = ("reallocated sectors", "uncorrectable errors", "media errors")
 # An SSD causes a warning once it has used this share of its rated writes, or will wear out within this many days.
 WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
@@ -37,7 +37,7 @@ _JOURNAL_REMEDY = "on that host: journalctl -u holdfast-hardware"
 def read_report(answer: Answer) -> Reading:
     """Read the report of a physical host. A virtual host has no devices to examine."""
     if (virtualization := answer["virtualization"]["stdout"].strip()) not in ("none", ""):
-        return _unavailable_reading(f"this host is virtual ({virtualization})", {}, {})
+        return _make_unavailable_reading(f"this host is virtual ({virtualization})", {}, {})
     if not (report := answer["report"]):
         return Reading(State.UNKNOWN, reason="there is no report yet", remedy=_JOURNAL_REMEDY)
     if (age_s := answer["now"] - report["at_s"]) > STALE_S:
@@ -47,7 +47,7 @@ def read_report(answer: Answer) -> Reading:
     return _judge_devices(report["devices"], report["disks_gone"])
 
 
-def _unavailable_reading(reason: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
+def _make_unavailable_reading(reason: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
     return Reading(State.OK, reason=f"not available here: {reason}", facts=facts, warnings=warnings, available=False)
 
 
@@ -66,7 +66,7 @@ def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Readin
         )
     readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
     if "disk" not in readable_kinds:
-        return _unavailable_reading("no disk gives SMART data", facts, warnings)
+        return _make_unavailable_reading("no disk gives SMART data", facts, warnings)
     unavailable_names = [kind for kind in EXPECTED_KINDS if kind not in readable_kinds]
     unavailable_names += [_device_name(device) for device in devices if device["unreadable"]]
     reason = f"not available here: {', '.join(unavailable_names)}" if unavailable_names else ""
@@ -93,11 +93,15 @@ def _find_symptoms(device: Device) -> Iterator[str]:
 def _temperature_limit_c(gauges: Mapping[str, float]) -> float:
     if "critical temperature" in gauges:
         return gauges["critical temperature"] - MARGIN_C
-    return HOT_SSD_C if "wear" in gauges else HOT_DISK_C
+    is_ssd = "wear" in gauges
+    return HOT_SSD_C if is_ssd else HOT_DISK_C
 
 
 def _device_facts(device: Device) -> Iterator[tuple[str, str]]:
-    """Yield a device's values as facts. Numeric facts become metrics, and those named "share of" get a forecast."""
+    """Yield (name, value) pairs for `Reading.facts`.
+
+    Numeric facts are exported as metrics. If a name begins with "share of", monitoring also forecasts its value.
+    """
     name = _device_name(device)
     for metric, value in (device["counters"] | device["gauges"]).items():
         # Format the value without an exponent, or it would not be recognised as a number.

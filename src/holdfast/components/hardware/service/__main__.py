@@ -52,15 +52,17 @@ def read_disks() -> Iterator[Device]:
 def read_clock() -> Device:
     """Return how far the clock is off, and how fast it would drift without chrony."""
     try:
-        fields = read_stdout("chronyc", "-n", "-c", "tracking").split(",")
-        return Device("clock", gauges={"offset in seconds": float(fields[4]), "drift in ppm": float(fields[7])})
+        tracking_fields = read_stdout("chronyc", "-n", "-c", "tracking").split(",")
+        offset_s, drift_ppm = float(tracking_fields[4]), float(tracking_fields[7])
+        return Device("clock", gauges={"offset in seconds": offset_s, "drift in ppm": drift_ppm})
     except QUERY_ERRORS:
         return Device("clock", unreadable="chrony does not answer")
 
 
 def main(report_file: Path) -> None:
     """Examine the devices, and write the report. If a power cut has damaged the history, start a new one."""
-    devices, now_s = (*read_disks(), *sysfs.read_devices(Path("/sys")), read_clock()), time.time()
+    devices = (*read_disks(), *sysfs.read_devices(Path("/sys")), read_clock())
+    now_s = time.time()
     history_file = report_file.with_name("history.json")
     old_history: list[Any] = records.read_or(list[Any], history_file, [])
     new_history = history.add_snapshot(old_history, history.take_snapshot(devices, now_s))

@@ -39,9 +39,13 @@ def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapsho
 def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:
     """Return the report: the values of each device, and their trends.
 
-    For each device, "growth" is the increase of each counter in the last week, "days_left" is the time until it wears
-    out, and "new" says that it was first seen in the last week. "disks_gone" says how many fewer disks are
-    readable now than earlier in that week.
+    Each device has these keys in addition to the fields of `Device`:
+
+    - ``growth``: the increase of each counter in the last week.
+    - ``days_left``: the estimated days until the device wears out, or None.
+    - ``new``: whether the device was first seen in the last week.
+
+    The report's key ``disks_gone`` is the last week's highest number of readable disks, minus the current number.
     """
     snapshots = [*history, take_snapshot(devices, now_s)]
     recent_snapshots = [snapshot for snapshot in snapshots if now_s - snapshot["at_s"] <= RECENT_S]
@@ -60,6 +64,7 @@ def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: 
 
 
 def _series(history: Sequence[Snapshot], device: Device, name: str) -> list[tuple[float, float]]:
+    """Return the (time, value) pairs of a device's counter or gauge, oldest first."""
     values = ((snapshot["at_s"], snapshot["values"].get(device.key, {})) for snapshot in history)
     return [(at_s, device_values[name]) for at_s, device_values in values if name in device_values]
 
@@ -70,9 +75,12 @@ def _growth(series: Sequence[tuple[float, float]]) -> float:
 
 
 def _days_left(wear: Sequence[tuple[float, float]]) -> int | None:
+    """Extrapolate (time, percent worn) pairs to the days until 100 %; None if there is too little data."""
     if not wear:
         return None
     (first_s, first_percent), (last_s, last_percent) = wear[0], wear[-1]
-    if last_percent - first_percent < MIN_WEAR_RISE_PERCENT or last_s - first_s < RECENT_S:
+    rise_percent, elapsed_s = last_percent - first_percent, last_s - first_s
+    if rise_percent < MIN_WEAR_RISE_PERCENT or elapsed_s < RECENT_S:
         return None
-    return max(0, round((100 - last_percent) / (last_percent - first_percent) * (last_s - first_s) / DAY_S))
+    remaining_s = (100 - last_percent) / rise_percent * elapsed_s
+    return max(0, round(remaining_s / DAY_S))

@@ -8,7 +8,7 @@ from .device import Device, drop_missing
 
 Json = Mapping[str, Any]
 
-# The five attributes that precede most failures in Backblaze's statistics, and one that indicates a bad cable.
+# SMART attributes by ID: the five that best predict a failure in Backblaze's statistics, and one for a bad cable.
 ATA_COUNTERS = {
     5: "reallocated sectors",
     187: "uncorrectable errors",
@@ -82,8 +82,8 @@ def _find_failures(report: Json) -> Iterator[str]:
     for attribute in _ata_attributes(report):
         if attribute.get("when_failed") == "now":
             yield f"is past its limit of {attribute['name']}"
-    bits = _lookup(report, NVME_LOG, "critical_warning") or 0
-    yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if bits >> bit & 1)
+    warning_bits = _lookup(report, NVME_LOG, "critical_warning") or 0
+    yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if warning_bits & (1 << bit))
 
 
 def _ata_attributes(report: Json) -> list[Json]:
@@ -91,6 +91,7 @@ def _ata_attributes(report: Json) -> list[Json]:
 
 
 def _lookup(report: Any, *keys: str) -> Any:
+    """Return the value at a path of nested keys; None if a key is missing."""
     for key in keys:
         report = (report or {}).get(key)
     return report

@@ -40,17 +40,23 @@ def _read_memory(sysfs: Path) -> Iterator[Device]:
 
 
 def _read_sensors(sysfs: Path) -> Iterator[Device]:
-    """Yield for each chip only the sensor that is nearest to its limit, because a processor has one per core."""
+    """Yield one sensor per chip: the one nearest to its critical temperature. A CPU has a sensor for every core."""
     for chip in sorted(sysfs.glob("class/hwmon/hwmon*")):
         if temperatures := list(_read_temperatures_c(chip)):
-            temperature, critical_temperature = max(temperatures, key=lambda pair: pair[0] - pair[1])
+            temperature, critical_temperature = min(temperatures, key=_margin_c)
             name = f"{_read_text(chip / 'name')} ({chip.name})"
             yield Device(
                 "sensor", name, gauges={"temperature": temperature, "critical temperature": critical_temperature}
             )
 
 
+def _margin_c(temperatures_c: tuple[int, int]) -> int:
+    current_c, critical_c = temperatures_c
+    return critical_c - current_c
+
+
 def _read_temperatures_c(chip: Path) -> Iterator[tuple[int, int]]:
+    """Yield the current and the critical temperature of each sensor of a chip."""
     for sensor in chip.glob("temp*_input"):
         millidegrees = _read_number(sensor)
         critical_c = (_read_number(chip / sensor.name.replace("input", "crit")) or 0) // 1000
@@ -59,7 +65,7 @@ def _read_temperatures_c(chip: Path) -> Iterator[tuple[int, int]]:
 
 
 def _read_interfaces(sysfs: Path) -> Iterator[Device]:
-    # Bridges, bonds and tunnels have no device.
+    # Only physical interfaces have a `device` link, so this skips bridges, bonds and tunnels.
     for interface in sorted(device_link.parent for device_link in sysfs.glob("class/net/*/device")):
         counters = {
             "receive errors": _read_number(interface / "statistics/rx_errors"),
