@@ -1,4 +1,4 @@
-"""The importer: during a live import, it keeps an application's database and files in step with the old server."""
+"""The importer: during a live import, it replicates an application's database and files from the old server."""
 
 from holdfast.components.importer.build import build, check, declare, place
 from holdfast.components.importer.probes import probes

@@ -1,4 +1,7 @@
-"""The parts of one host during a live import: the daemon, the key for the old server, and the database's tunnel."""
+"""Install the importer on a host: its daemon, the SSH key for the old server, and a tunnel to the old database.
+
+During a live import, the importer replicates an application from the old server, which still serves the visitors.
+"""
 
 import json
 from collections.abc import Iterator
@@ -38,9 +41,12 @@ def place(spec: Spec, application: Layer) -> tuple[str, ...]:
 
 
 def _database_hosts(spec: Spec, application: Layer) -> tuple[str, ...]:
-    name = AppOptions.of(application).database
-    layers = spec.of_kind("database") if spec.live_imports[application.name].database else ()
-    return tuple(host for layer in layers if name in ("", layer.name) for host in layer.hosts)
+    """Return the hosts of the application's database; none if the import includes no database."""
+    if not spec.live_imports[application.name].database:
+        return ()
+    database_name = AppOptions.of(application).database
+    layers = (layer for layer in spec.of_kind("database") if not database_name or layer.name == database_name)
+    return tuple(host for layer in layers for host in layer.hosts)
 
 
 def check(spec: Spec, application: Layer) -> Iterator[Problem]:
@@ -57,7 +63,7 @@ def check(spec: Spec, application: Layer) -> Iterator[Problem]:
 
 
 def declare(spec: Spec, application: Layer, host: Host) -> Declaration:
-    """Declare the needs by which the importer learns the database's engine and the paths of shared folders."""
+    """Declare dependencies on the database and the shared folders, in order to learn their settings and paths."""
     options = AppOptions.of(application)
     needs = [Need("sql", options.database, optional=True, connects=False)]
     if host.name in application.hosts:
@@ -101,7 +107,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def build_settings(context: Context) -> dict[str, object]:
-    """Return the `ImporterSettings` of `service/settings.py`."""
+    """Return the contents of settings.json. `ImporterSettings` in `service/settings.py` describes the keys."""
     names, live_import = ImporterNames(context.layer), context.spec.live_imports[context.layer.name]
     folders = live_import.folders if context.host.name in context.layer.hosts else {}
     return {
@@ -118,15 +124,18 @@ def build_settings(context: Context) -> dict[str, object]:
 
 
 def _database_settings(context: Context, live_import: LiveImport) -> dict[str, object] | None:
-    servers = [binding for binding in context.bindings_of(SqlTerms) if binding.host == context.host]
-    if not (live_import.database and servers and (following := servers[0].offer.terms.following)):
+    local_servers = [binding for binding in context.bindings_of(SqlTerms) if binding.host == context.host]
+    if not live_import.database or not local_servers:
+        return None
+    following = local_servers[0].offer.terms.following
+    if not following:
         return None
     job = make_follow_job(context.layer, live_import, following, password="")
     return {"follower": following.follower, "job": asdict(job)}
 
 
 def make_follow_job(application: Layer, live_import: LiveImport, following: Following, password: str) -> FollowJob:
-    """Return the job for the database engine's `Follower`."""
+    """Return the settings for the database engine's `Follower`, the class that replicates the old database."""
     return FollowJob(
         token=live_import.token,
         source_database=live_import.database,
@@ -149,7 +158,8 @@ def _folder_settings(context: Context, folder: str, source: str) -> dict[str, ob
         "user": app_name(application),
     }
     if folder in shared_folder_paths(spec, application):
-        terms, (mount_point, _, name) = context.bindings_of(SharedFolderTerms)[0].offer.terms, target.rpartition("/")
+        terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
+        mount_point, _, name = target.rpartition("/")
         settings |= {"lock_file": f"{mount_point}/.import-{name}.lock", "bulk_load": terms.bulk_load}
         if terms.local_copy:
             settings |= {"local_copy": f"{terms.local_copy}/{name}", "check_copy": terms.check_copy_argv}

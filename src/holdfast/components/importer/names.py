@@ -7,8 +7,8 @@ from holdfast.model.live_import import tunnel_port
 from holdfast.model.programs import NODE
 from holdfast.model.spec import Layer, Spec
 
-# An Ed25519 key in PKCS #8 is a fixed header and 32 random bytes. In base64, `KEY_LENGTH` random letters and digits
-# complete this text to a valid key, so the vault can generate the key like any password.
+# The template of the SSH key for the old server. An Ed25519 key in PKCS #8 is a fixed header and 32 random bytes, so
+# any `KEY_LENGTH` letters and digits in place of {} give a valid key. The vault generates them like a password.
 KEY_TEXT = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIA{}\n-----END PRIVATE KEY-----\n"
 KEY_LENGTH = 42
 
@@ -21,7 +21,7 @@ class ImporterNames:
 
     @property
     def member(self) -> str:
-        """The name of the importer's members."""
+        """The importer's name in `holdfast status`. It includes the application's name, unless that is "app"."""
         return "importer" if self.application.name == self.application.kind else f"importer-{self.application.name}"
 
     @property
@@ -51,12 +51,12 @@ class ImporterNames:
 
     @property
     def key_secret(self) -> str:
-        """The secret that completes `KEY_TEXT`."""
+        """The name of the secret that is inserted into `KEY_TEXT`."""
         return f"{self.member}/key"
 
     @property
     def password_secret(self) -> str:
-        """The secret with the password for the old database."""
+        """The name of the secret that holds the password for the old database."""
         return f"{self.member}/password"
 
     def command(self, subcommand: str) -> tuple[str, ...]:

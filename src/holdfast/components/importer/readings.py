@@ -5,14 +5,14 @@ from typing import Any
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, by_code
 
-# The values of a job's fact in a reading, unless the job knows its lag. The fact is then the lag in seconds.
+# Each job has an entry in `Reading.facts`. Its value is the job's lag in seconds, or else one of these words.
 COPYING, COPIED, FAILING = "copying", "copied", "failing"
 
 
 def read_importer(answer: Answer) -> Reading:
     """Return a reading with one fact and one warning for each job that this host is working on.
 
-    A job's problem is only a warning: the old server may cause it, and that must not stop an apply.
+    A job's problem is only a warning: the old server may cause it, and that must not block `holdfast apply`.
     """
     if (state := answer["units"][0]) != "active":
         return Reading(State.DOWN, reason=f"the importer is {state}")
@@ -28,9 +28,14 @@ def read_importer(answer: Answer) -> Reading:
 
 
 def _format_fact(report: dict[str, Any], now_s: float) -> str:
-    if report["problem"] or not report["is_copied"]:
-        return FAILING if report["problem"] else COPYING
-    return COPIED if report["current_at_s"] is None else f"{max(now_s - report['current_at_s'], 0):.1f}"
+    if report["problem"]:
+        return FAILING
+    if not report["is_copied"]:
+        return COPYING
+    if report["current_at_s"] is None:
+        return COPIED
+    lag_s = max(now_s - report["current_at_s"], 0)
+    return f"{lag_s:.1f}"
 
 
 def _describe(fact: str, detail: str) -> str:

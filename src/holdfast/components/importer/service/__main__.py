@@ -1,7 +1,10 @@
-"""importer follow|keep|discard SETTINGS: this host's part of a live import.
+"""importer follow|keep|discard SETTINGS: replicate an application from the old server during a live import.
 
-- ``follow``: the daemon. Each job runs in a thread, with its own connection to the old server.
-- ``keep`` and ``discard``: end the copies after the daemon has stopped. They print the jobs that they have ended.
+- ``follow``: run the daemon. Each job runs in a thread, with its own connection to the old server.
+- ``keep``: end the replication, and keep the copied data.
+- ``discard``: end the replication, and delete the copied data.
+
+``keep`` and ``discard`` are called after the daemon has stopped. They print the name of each job that they end.
 """
 
 import sys
@@ -25,7 +28,7 @@ from .settings import ImporterSettings, Reports
 RETRY_INTERVAL_S, STOP_TIMEOUT_S = 1.0, 60.0
 
 
-def repeat(job: str, work: Callable[[], None], reports: Reports) -> None:
+def run_job_forever(job: str, work: Callable[[], None], reports: Reports) -> None:
     """Call ``work`` forever, and report its errors."""
     for _ in polls(FOREVER, RETRY_INTERVAL_S):
         try:
@@ -33,7 +36,7 @@ def repeat(job: str, work: Callable[[], None], reports: Reports) -> None:
         except (HostError, OSError) as error:
             reports.publish(job, FollowState(problem=str(error)))
         except Exception as error:
-            # A bug in one job must not stop the others, least of all the one that releases held requests.
+            # A bug in one job must not stop the other jobs. Visitors' requests may be waiting for `VisitorsJob`.
             traceback.print_exc()
             reports.publish(job, FollowState(problem=f"{type(error).__name__}; the journal has details"))
 
@@ -42,19 +45,21 @@ def follow(settings: ImporterSettings) -> None:
     """Run this host's jobs forever."""
     reports = Reports(settings.run_folder)
     if settings.database:
-        run_in_background(repeat, DATABASE_JOB, DatabaseJob(settings, reports).follow, reports)
+        run_in_background(run_job_forever, DATABASE_JOB, DatabaseJob(settings, reports).follow, reports)
     for folder in settings.folders:
-        run_in_background(repeat, folder.job, partial(follow_folder, settings, folder, reports), reports)
-    repeat(visitors.JOB, visitors.VisitorsJob(settings, reports).run, reports)
+        run_in_background(run_job_forever, folder.job, partial(follow_folder, settings, folder, reports), reports)
+    run_job_forever(visitors.JOB, visitors.VisitorsJob(settings, reports).run, reports)
 
 
 def end_copies(settings: ImporterSettings, *, keep_data: bool) -> None:
-    """End the copies on this host. Raises HostError, OSError."""
+    """End the replication of the database and the folders on this host. Raises HostError, OSError."""
     if not keep_data and settings.opened_file.exists():
         raise HostError("this host has seen the cutover committed, so its data is not discarded")
-    if settings.database and (follower := DatabaseJob(settings, Reports(settings.run_folder)).follower).is_leader():
-        retry_call(lambda: follower.stop(keep_data=keep_data), (HostError,), STOP_TIMEOUT_S, RETRY_INTERVAL_S)
-        print(DATABASE_JOB)
+    if settings.database:
+        follower = DatabaseJob(settings, Reports(settings.run_folder)).follower
+        if follower.is_leader():
+            retry_call(lambda: follower.stop(keep_data=keep_data), (HostError,), STOP_TIMEOUT_S, RETRY_INTERVAL_S)
+            print(DATABASE_JOB)
     for folder in settings.folders:
         release_folder(folder, keep_files=keep_data)
         print(folder.job)

@@ -1,4 +1,8 @@
-"""Call the database engine's `Follower` as the record says, while this host has the leader."""
+"""Replicate the old server's database during a live import, while this host runs the database's leader.
+
+The engine's `Follower` does the replicating. The import's state is in the cutover record (`model/cutover.py`), which
+the old server keeps. In some states, this job must vote: it reports that its work is done, or has failed.
+"""
 
 import time
 from dataclasses import replace
@@ -17,7 +21,11 @@ INTERVAL_S = 2.0
 
 
 class DatabaseJob:
-    """The copy of the database. It is also the `Shell` of its follower, which outlives each connection."""
+    """The job that replicates the database.
+
+    It also implements `Shell`: the follower runs commands on the old server through this object, and so can continue
+    after a reconnection.
+    """
 
     def __init__(self, settings: ImporterSettings, reports: Reports) -> None:
         assert settings.database
@@ -41,12 +49,12 @@ class DatabaseJob:
         return self._link
 
     def follow(self) -> None:
-        """Follow the record until the commit, and then end the copy. Raises HostError, OSError."""
+        """Replicate until the cutover is committed, and then stop the follower. Raises HostError, OSError."""
         if not self._settings.opened_file.exists():
             with open_link(self._settings) as self._link:
                 while (record := self.step(self._link)).state != cutover.COMMITTED:
                     record = self._link.watch(record, INTERVAL_S)
-                    # These states demand nothing of the database, and a step would take processor time in the pause.
+                    # The database has no work in these states. Skip `step` to save time, since visitors are waiting.
                     while record.state in (cutover.HOLDING, cutover.CLOSING):
                         record = self._link.watch(record, INTERVAL_S)
         if not self._is_stopped and self.follower.is_leader():
@@ -55,9 +63,9 @@ class DatabaseJob:
         self._reports.withdraw(DATABASE_JOB)
 
     def step(self, link: Link) -> Record:
-        """Do what the record demands of this host, and return the record. Raises HostError, OSError."""
-        # The order matters. A record that was read before this host became the leader may have been committed since,
-        # with the vote of the former leader.
+        """Read the cutover record, do the work for its state, and return it. Raises HostError, OSError."""
+        # Check the leadership before reading the record. In the reverse order, the former leader could commit the
+        # cutover between the two calls, and this host would then act on an outdated record.
         is_leader = self.follower.is_leader()
         record = link.watch()
         if not is_leader or record.state == cutover.ABORTED:
@@ -69,6 +77,7 @@ class DatabaseJob:
         return record
 
     def _vote(self, link: Link, record: Record) -> None:
+        """Apply the last changes (in the state FENCED) or verify the copy (VERIFYING), and report the result."""
         started_s = time.monotonic()
         try:
             if record.state == cutover.FENCED:
@@ -85,7 +94,7 @@ class DatabaseJob:
         except LinkError:
             raise
         except HostError as error:
-            # After a failover, the new leader gets its chance.
+            # If this host has lost the leadership, do not cancel the cutover: the new leader can still vote.
             if self.follower.is_leader():
                 link.vote(DATABASE_JOB, record, failure=str(error))
             raise

@@ -1,9 +1,13 @@
-"""Keep one of the application's folders equal to its source on the old server.
+"""Replicate one of the application's folders from the old server during a live import.
 
-Walking a shared folder is slow, so the target is listed only once. After that, the old server reports what has
-changed, and rsync copies exactly those paths. Links and special files are left out, as in every import.
+Walking a shared folder is slow, so the target is listed only once. After that, the old server reports the changed
+paths, and rsync copies exactly those. Links and special files are not copied.
+
+The import's state is in the cutover record (`model/cutover.py`), which the old server keeps. In some states, each
+folder's job must vote: it reports that its work is done, or has failed.
 """
 
+import math
 import os
 import pwd
 import shlex
@@ -29,18 +33,22 @@ from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from .link import Link, LinkError, open_link
 from .settings import FolderSettings, ImporterSettings, Reports
 
-# A file's size in bytes, or `DIRECTORY`, and its modification time in seconds.
+# Maps each path to its size in bytes (`DIRECTORY` for a directory) and its modification time in seconds.
 Listing = dict[str, tuple[int, int]]
-# An empty source has probably lost its disk if the target has at least this many entries.
-MANY_FILES = 10
-# In a shared folder each file waits for several round trips and disks, so several copies run at once.
-STREAMS, FILES_PER_STREAM, BATCH_FILES = 6, 2, 600
-# With fewer files, a bulk load gains nothing.
-BULK_LOAD_FILES = 200
-SPOOL_FOLDER, INCOMING = Path("/var/lib/holdfast-import"), ".import-new"
-MIN_REST_S, BUSY_REST_S, STALL_TIMEOUT_S = 2.0, 0.5, 120
-# rsync's exit code if a file was deleted while it ran. The next list of changes has that file.
-VANISHED = 24
+# If the source is empty although the target has at least this many entries, the source's disk is probably not
+# mounted. The target is then left as it is.
+EMPTY_SOURCE_GUARD_ENTRIES = 10
+# Writing a file to a shared folder takes several network round trips, so up to `STREAMS` rsync processes run at once.
+STREAMS, MIN_FILES_PER_STREAM, BATCH_FILES = 6, 2, 600
+# A bulk load fills a shared folder without going through its mount. It pays off only from this many files.
+BULK_LOAD_MIN_FILES = 200
+# A bulk load downloads into `SPOOL_FOLDER`, and copies from there to `INCOMING_FOLDER` inside the target.
+SPOOL_FOLDER, INCOMING_FOLDER = Path("/var/lib/holdfast-import"), ".import-new"
+# The wait between two updates: its minimum in normal operation, and its length during a cutover.
+MIN_UPDATE_INTERVAL_S, CUTOVER_UPDATE_INTERVAL_S = 2.0, 0.5
+STALL_TIMEOUT_S = 120
+# rsync's exit code if a file was deleted during the transfer. That is harmless: the next update sees the deletion.
+RSYNC_FILE_VANISHED = 24
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,68 +66,81 @@ class FolderCopy:
         self, folder: FolderSettings, link: Link, sudo: tuple[str, ...], report: Callable[[FollowState], None]
     ) -> None:
         self._folder, self._link, self._sudo, self._report = folder, link, sudo, report
-        self._source: Listing = {}
+        self._copied_entries: Listing = {}
+        # When the last successful update began (monotonic clock).
         self._current_at_s: float | None = None
-        # The duration of the old server's last listing, and the latest attempt whose checksums this copy compared.
-        self.listing_s, self.verified_attempt = 0.0, 0
+        # How long the old server took for its last listing.
+        self.listing_s = 0.0
+        # The number of the latest cutover attempt in which this object compared the checksums.
+        self.verified_attempt = 0
 
     def update(self) -> Collection[str]:
-        """Copy what has changed since the previous call, and return those paths. Raises HostError, OSError.
+        """Apply the source's changes since the previous call, and return their paths. Raises HostError, OSError.
 
-        After an error, this object no longer knows what the target lacks, and must not be used again.
+        After an error, this object's listing of the target is unreliable, so the object must not be used again.
         """
-        started_s, is_first = time.monotonic(), self._current_at_s is None
+        started_s, is_first_update = time.monotonic(), self._current_at_s is None
         changes = self._link.call(Changes, "list_changes", FOREVER, folder=self._folder.source)
         self.listing_s = time.monotonic() - started_s
-        if unsafe_names := [name for name in (*changes.updated, *changes.deleted) if not _is_safe(name)]:
+        if unsafe_names := [name for name in (*changes.updated, *changes.deleted) if not _is_safe_path(name)]:
             raise HostError(f"the old server has sent the invalid path {unsafe_names[0]!a}")
-        target = self._list_target() if is_first else self._source
-        if is_first:
+        target = self._list_target() if is_first_update else self._copied_entries
+        if is_first_update:
             outdated = {name: entry for name, entry in changes.updated.items() if entry != target.get(name)}
             changes = Changes(outdated, tuple(name for name in target if name not in changes.updated))
-        if len(target) >= MANY_FILES and not changes.updated and len(changes.deleted) >= len(target):
+        if len(target) >= EMPTY_SOURCE_GUARD_ENTRIES and not changes.updated and len(changes.deleted) >= len(target):
             raise HostError(f"{self._folder.source} on the old server is empty; is its disk mounted?")
-        # A file that takes the place of a directory, or the other way round, needs the old entry gone.
-        retyped = [name for name, entry in changes.updated.items() if name in target and _differ(entry, target[name])]
+        # If a file replaces a directory, or a directory replaces a file, the old entry must be deleted first.
+        retyped = [
+            name
+            for name, entry in changes.updated.items()
+            if name in target and _has_type_changed(entry, target[name])
+        ]
         self._delete((*changes.deleted, *retyped))
-        if target or not self._bulk_load(changes.updated):
+        was_bulk_loaded = not target and self._bulk_load(changes.updated)
+        if not was_bulk_loaded:
             self._copy(changes.updated)
         for name in changes.deleted:
             target.pop(name, None)
         target.update(changes.updated)
-        self._source, self._current_at_s = target, started_s
+        self._copied_entries, self._current_at_s = target, started_s
         self._report_progress(f"{len(target):,} files and folders")
         return {*changes.updated, *changes.deleted}
 
     def verify(self) -> None:
-        """Compare the checksums of all files, and copy those again that differ. Raises HostError, OSError."""
-        names = sorted(name for name, (size_bytes, _) in self._source.items() if size_bytes != DIRECTORY)
+        """Compare the checksums of all files, and copy the differing files again. Raises HostError, OSError."""
+        names = sorted(name for name, (size_bytes, _) in self._copied_entries.items() if size_bytes != DIRECTORY)
         differing = self._find_differing(names)
-        self._copy({name: self._source[name] for name in differing})
+        self._copy({name: self._copied_entries[name] for name in differing})
         differing = self._find_differing(differing)
         # A file that the old site has changed meanwhile is expected to differ, and rsync verifies its new copy.
         if unexplained := sorted(set(differing) - set(self.update())):
             raise HostError(f"{len(unexplained)} files differ although they were copied again: {unexplained[0]!a}")
 
     def catch_up(self) -> None:
-        """Update until few changes are left for the pause, or until their number no longer falls."""
-        previous_count = FOREVER
-        while STREAMS < (count := len(self.update())) < previous_count:
-            previous_count = count
+        """Update until an update finds few changes, or no fewer than the previous one. This shortens the cutover."""
+        previous_count = math.inf
+        while True:
+            change_count = len(self.update())
+            if change_count <= STREAMS or change_count >= previous_count:
+                return
+            previous_count = change_count
 
     def _find_differing(self, names: list[str]) -> list[str]:
         differing, root = list[str](), self._find_readable_copy()
         for start in range(0, len(names), BATCH_FILES):
             self._report_progress(f"comparing checksums, {start:,} of {len(names):,} files")
             batch = names[start : start + BATCH_FILES]
-            theirs = self._link.call(dict[str, str], "digest", FOREVER, folder=self._folder.source, names=batch)
-            ours = compute_digests(root, batch)
-            differing += (name for name in batch if theirs.get(name) != ours.get(name))
+            source_digests = self._link.call(
+                dict[str, str], "digest", FOREVER, folder=self._folder.source, names=batch
+            )
+            target_digests = compute_digests(root, batch)
+            differing += (name for name in batch if source_digests.get(name) != target_digests.get(name))
         return differing
 
     def _report_progress(self, detail: str) -> None:
         lag_s = None if self._current_at_s is None else time.monotonic() - self._current_at_s
-        self._report(FollowState(lag_s is not None, lag_s, detail))
+        self._report(FollowState(is_copied=lag_s is not None, lag_s=lag_s, detail=detail))
 
     def _find_readable_copy(self) -> str:
         """Return this host's own copy of a shared folder if it is up to date, or else the folder itself."""
@@ -129,26 +150,28 @@ class FolderCopy:
     def _list_target(self) -> Listing:
         self._report_progress("looking for changes")
         run_as_owner(self._folder, "/", ("mkdir", "-p", self._folder.target))
-        run_as_owner(self._folder, self._folder.target, ("rm", "-rf", INCOMING))
+        run_as_owner(self._folder, self._folder.target, ("rm", "-rf", INCOMING_FOLDER))
         entries = list_folder(self._find_readable_copy())
         return {name: (entry.size_bytes, entry.modified_s) for name, entry in entries.items()}
 
     def _require_following(self) -> None:
-        """Raise HostError if the import has ended, which can happen if this host has lost the lock unnoticed."""
+        """Raise HostError if the import has ended. Another host may have taken over this job and finished it."""
         if (state := self._link.watch().state) in (cutover.COMMITTED, cutover.ABORTED):
             raise HostError(f"the import is {state}")
 
     def _delete(self, names: Collection[str]) -> None:
         if names:
             self._require_following()
-            run_as_owner(self._folder, self._folder.target, ("xargs", "-0", "rm", "-rf", "--"), _join(names))
+            run_as_owner(
+                self._folder, self._folder.target, ("xargs", "-0", "rm", "-rf", "--"), _format_file_list(names)
+            )
 
     def _copy(self, entries: Listing) -> None:
         _require_space(self._folder.target, _total_bytes(entries))
         user, names = pwd.getpwnam(self._folder.user), sorted(entries)
-        # rsync starts as root to read the key. It must not write as root, which a symlink could redirect.
+        # rsync starts as root to read the SSH key, but writes as the user: a symlink could redirect root's writes.
         options = (f"--copy-as={user.pw_uid}:{user.pw_gid}", "--fsync")
-        # Directories come first and alone: if two rsync processes created one at the same time, one would fail.
+        # One process creates all directories first. If two created the same directory at once, one would fail.
         if directories := [name for name in names if entries[name][0] == DIRECTORY]:
             self._require_following()
             self._run_rsync(directories, self._folder.target, options)
@@ -157,15 +180,16 @@ class FolderCopy:
             self._report_progress(f"{start:,} of {len(names):,} new files")
             self._require_following()
             batch = names[start : start + BATCH_FILES]
-            size = max(FILES_PER_STREAM, -(-len(batch) // STREAMS))
+            chunk_size = max(MIN_FILES_PER_STREAM, math.ceil(len(batch) / STREAMS))
             with ThreadPoolExecutor(STREAMS) as pool:
-                parts = (batch[index : index + size] for index in range(0, len(batch), size))
-                list(pool.map(lambda part: self._run_rsync(part, self._folder.target, options), parts))
+                chunks = (batch[index : index + chunk_size] for index in range(0, len(batch), chunk_size))
+                list(pool.map(lambda chunk: self._run_rsync(chunk, self._folder.target, options), chunks))
         if entries:
             files.flush(Path(self._folder.target))
 
     def _run_rsync(self, names: Collection[str], target: str, options: tuple[str, ...]) -> None:
-        # --inplace saves a rename for each file. An unfinished file lacks the source's time, so it is copied again.
+        # --inplace saves a rename for each file. It is safe, because a partly written file does not have the source's
+        # modification time yet, and so is copied again.
         # Without --trust-sender, rsync rejects some names with wildcards and backslashes as unrequested. The check is
         # useless here, since the names come from the sender. Paths that leave the target are rejected regardless.
         argv = (
@@ -175,18 +199,18 @@ class FolderCopy:
             *(f"--rsh={shlex.join(self._link.ssh_argv)}", f"--rsync-path={shlex.join((*self._sudo, 'rsync'))}"),
             *(f"old:{self._folder.source}/", f"{target}/"),
         )
-        result = commands.run(argv, FOREVER, stdin_data=_join(names), stdout=commands.DEVNULL)
-        if result.exit_code not in (0, VANISHED):
+        result = commands.run(argv, FOREVER, stdin_data=_format_file_list(names), stdout=commands.DEVNULL)
+        if result.exit_code not in (0, RSYNC_FILE_VANISHED):
             raise HostError(result.failure)
 
     def _bulk_load(self, entries: Listing) -> bool:
         """Fill an empty shared folder by a bulk load. Returns False if that is not possible. Raises HostError."""
-        if not self._folder.bulk_load or len(entries) < BULK_LOAD_FILES:
+        if not self._folder.bulk_load or len(entries) < BULK_LOAD_MIN_FILES:
             return False
-        incoming = f"{self._folder.target}/{INCOMING}"
+        incoming = f"{self._folder.target}/{INCOMING_FOLDER}"
         with _open_spool(self._folder) as spool:
             try:
-                # The spool and this host's copy of the shared folder may be on one disk.
+                # Require twice the size: the spool and this host's copy of the shared folder may be on one disk.
                 _require_space(str(spool), 2 * _total_bytes(entries))
                 self._report_progress(f"fetching {len(entries):,} files and folders")
                 self._run_rsync(entries, str(spool), ())
@@ -195,23 +219,24 @@ class FolderCopy:
             except HostError as error:
                 print(f"{self._folder.job}: the files are copied one by one, which is slower: {str(error)!a}")
                 return False
-            top_names = _join([path.name for path in spool.iterdir()])
+            top_names = _format_file_list([path.name for path in spool.iterdir()])
         self._require_following()
         run_as_owner(self._folder, incoming, ("xargs", "-0r", "-n100", "-P8", "mv", "-t", "..", "--"), top_names)
-        run_as_owner(self._folder, self._folder.target, ("rmdir", INCOMING))
+        run_as_owner(self._folder, self._folder.target, ("rmdir", INCOMING_FOLDER))
         return True
 
 
-def _differ(entry: tuple[int, int], other: tuple[int, int]) -> bool:
+def _has_type_changed(entry: tuple[int, int], other: tuple[int, int]) -> bool:
     """Return whether one entry is a directory, and the other a file."""
     return (entry[0] == DIRECTORY) != (other[0] == DIRECTORY)
 
 
-def _is_safe(name: str) -> bool:
+def _is_safe_path(name: str) -> bool:
     return "\0" not in name and not name.startswith(OWN_PREFIXES) and {"", ".", ".."}.isdisjoint(name.split("/"))
 
 
-def _join(names: Collection[str]) -> bytes:
+def _format_file_list(names: Collection[str]) -> bytes:
+    """Return the paths as a NUL-separated list for rsync or xargs."""
     # Without "./", rsync would take a name that begins with "#" for a comment.
     return b"".join(os.fsencode(f"./{name}\0") for name in names)
 
@@ -247,8 +272,9 @@ def run_as_owner(folder: FolderSettings, directory: str, argv: tuple[str, ...], 
 
 
 def follow_folder(settings: ImporterSettings, folder: FolderSettings, reports: Reports) -> None:
-    """Copy a folder until the import ends, unless another host does that. Raises HostError, OSError."""
-    # A lock in the bare mount point would exclude no other host. The shared folder's own probe reports that state.
+    """Copy a folder until the import ends, unless another host is copying it. Raises HostError, OSError."""
+    # Do nothing while a shared folder is not mounted: the lock file would be local, and would exclude no other host.
+    # The shared folder's own probe reports the missing mount.
     is_lockable = not folder.lock_file or Path(folder.lock_file).parent.is_mount()
     try:
         if is_lockable and not settings.opened_file.exists():
@@ -259,20 +285,22 @@ def follow_folder(settings: ImporterSettings, folder: FolderSettings, reports: R
                 copy = FolderCopy(folder, link, settings.sudo, lambda state: reports.publish(folder.job, state))
                 while (record := link.watch()).state not in (cutover.COMMITTED, cutover.ABORTED):
                     step(copy, link, folder.job, record)
-                    # Listing takes the old server's processor time, of which it gets at most a tenth.
-                    is_idle = record.state == cutover.FOLLOWING
-                    link.watch(record, max(MIN_REST_S, 10 * copy.listing_s) if is_idle else BUSY_REST_S)
+                    # Listing loads the old server's CPU, so normally wait ten times as long as the listing took.
+                    normal_interval_s = max(MIN_UPDATE_INTERVAL_S, 10 * copy.listing_s)
+                    is_cutover = record.state != cutover.FOLLOWING
+                    link.watch(record, CUTOVER_UPDATE_INTERVAL_S if is_cutover else normal_interval_s)
     except LockBusyError:
         pass
     reports.withdraw(folder.job)
 
 
 def step(copy: FolderCopy, link: Link, job: str, record: Record) -> None:
-    """Do what the record demands of a folder's copy. Raises HostError, OSError."""
+    """Update or verify a folder as the cutover's state requires, and vote if necessary. Raises HostError, OSError."""
     must_vote = record.state in (cutover.VERIFYING, cutover.FENCED) and job in record.missing_jobs
     started_s = time.monotonic()
     try:
-        # A new copy goes by sizes and whole seconds, which can hide a change. Only checksums would find that.
+        # After a reconnection, the first update compares only sizes and times in whole seconds, so it can miss a
+        # change. The checksums must therefore have been compared since the reconnection.
         if must_vote and record.state == cutover.FENCED and copy.verified_attempt != record.attempt:
             raise HostError("the copy was interrupted after its checksums had been compared")
         if must_vote or record.state in (cutover.FOLLOWING, cutover.VERIFYING):
@@ -292,10 +320,11 @@ def step(copy: FolderCopy, link: Link, job: str, record: Record) -> None:
 
 
 def release_folder(folder: FolderSettings, *, keep_files: bool) -> None:
-    """Remove what the copy has left on this host, and perhaps the copied files. Raises HostError, OSError."""
+    """Remove the spool, the lock file and, unless ``keep_files``, the copied files. Raises HostError, OSError."""
     files.discard(SPOOL_FOLDER / Path(folder.target).name)
     if not keep_files and Path(folder.target).exists():
-        find = ("find", ".", "-mindepth", "1", "-not", "-path", "./.released*", "-delete")
-        run_as_owner(folder, folder.target, find)
+        # Names that begin with ".released" are Holdfast's own records, and were not copied.
+        delete_argv = ("find", ".", "-mindepth", "1", "-not", "-path", "./.released*", "-delete")
+        run_as_owner(folder, folder.target, delete_argv)
     if folder.lock_file:
         files.discard(Path(folder.lock_file))

@@ -1,4 +1,7 @@
-"""A connection to the import's program on the old server (`moving/service/old_server.py`)."""
+"""An SSH connection to the helper program on the old server (`moving/service/old_server.py`), for a live import.
+
+That program keeps the cutover record (`model/cutover.py`), which holds the state of the import.
+"""
 
 import json
 import os
@@ -24,7 +27,8 @@ from .settings import ImporterSettings
 
 T = TypeVar("T")
 REQUEST_TIMEOUT_S = 30.0
-# The old server is untrusted, and must not be able to exhaust this host's memory. This suffices for a million files.
+# The old server is untrusted, and must not be able to exhaust this host's memory.
+# The limit is enough for a listing of a million files.
 MAX_RESPONSE_BYTES = 2**27
 
 
@@ -39,14 +43,14 @@ class _Response:
 
 
 class Link:
-    """One SSH session. It is also the old server's `Shell`."""
+    """One SSH session with the old server. It implements `Shell`, so it can also run commands there."""
 
     def __init__(self, settings: ImporterSettings, process: "Popen[bytes]", ssh_argv: tuple[str, ...]) -> None:
         self._settings, self._process, self._lock = settings, process, threading.Lock()
-        # Commands that begin with this reuse the session's connection.
+        # An ssh command line that reuses this session's connection.
         self.ssh_argv = ssh_argv
 
-    def call(self, kind: type[T], method: str, wait_s: float = REQUEST_TIMEOUT_S, **arguments: object) -> T:
+    def call(self, result_type: type[T], method: str, wait_s: float = REQUEST_TIMEOUT_S, **arguments: object) -> T:
         """Call a method of the old server's `Session`, and return its result. Raises LinkError, HostError."""
         assert self._process.stdin
         request = records.to_json({"method": method, **arguments}).encode() + b"\n"
@@ -59,14 +63,14 @@ class Link:
                 raise LinkError(f"the old server does not answer: {self._kill() or error}") from error
         if response.error:
             raise HostError(f"on the old server: {response.error}")
-        return records.load(kind, response.result)
+        return records.load(result_type, response.result)
 
     def _read_line(self, wait_s: float) -> bytearray:
         assert self._process.stdout
         line, deadline_s = bytearray(), time.monotonic() + wait_s
         while not line.endswith(b"\n"):
-            left_s = None if wait_s == FOREVER else max(deadline_s - time.monotonic(), 0)
-            if not select.select([self._process.stdout], [], [], left_s)[0]:
+            remaining_s = None if wait_s == FOREVER else max(deadline_s - time.monotonic(), 0)
+            if not select.select([self._process.stdout], [], [], remaining_s)[0]:
                 raise TimeoutError(f"no response within {wait_s:g} s")
             if not (data := os.read(self._process.stdout.fileno(), 2**20)) or len(line) > MAX_RESPONSE_BYTES:
                 raise ConnectionError("the connection was closed, or the response is too long")
@@ -74,7 +78,7 @@ class Link:
         return line
 
     def _kill(self) -> str:
-        """End ssh, and return its last message."""
+        """Kill ssh, and return the last line of its stderr."""
         assert self._process.stderr
         self._process.kill()
         has_message = select.select([self._process.stderr], [], [], 0)[0]
@@ -84,7 +88,8 @@ class Link:
     def watch(self, known: Record | None = None, timeout_s: float = 0.0) -> Record:
         """Return the record as soon as it differs from ``known``, or at the timeout. Raises LinkError, HostError.
 
-        A commit is remembered on this host. From then on, the old server can no longer take it back.
+        Once the record says that the cutover is committed, a marker file is written on this host. From then on, the
+        returned state is always COMMITTED, whatever the old server says.
         """
         record = self.call(Record, "watch", timeout_s + REQUEST_TIMEOUT_S, known=known, timeout_s=timeout_s)
         if self._settings.opened_file.exists():
@@ -95,7 +100,7 @@ class Link:
         return record
 
     def vote(self, voter: str, record: Record, failure: str = "", fence: object = None) -> None:
-        """Say that the work for the state of ``record`` is done, or has failed. Raises LinkError, HostError."""
+        """Report that ``voter`` has done, or failed, its work for the record's state. Raises LinkError, HostError."""
         self.call(
             Record, "vote", voter=voter, attempt=record.attempt, state=record.state, failure=failure, fence=fence
         )
@@ -106,6 +111,7 @@ class Link:
 
     def wrap(self, command: Command) -> tuple[str, ...]:
         """See `Shell.wrap`."""
+        # "old" is the old server's alias in ssh_config.
         return (*self.ssh_argv, "old", f"cd / && {shlex.join((*self._settings.sudo, *as_user(command)))}")
 
 

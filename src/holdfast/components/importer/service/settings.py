@@ -11,7 +11,11 @@ from holdfast.model.live_import import FollowJob, FollowState
 
 @dataclass(frozen=True, slots=True)
 class DatabaseSettings:
-    """The engine's `Follower` as ``MODULE:CLASS``, and its job, which lacks the password."""
+    """The settings for replicating the database.
+
+    - ``follower``: the engine's `Follower` class, as ``MODULE:CLASS``.
+    - ``job``: the follower's settings. The password is empty, because it is stored in a separate file.
+    """
 
     follower: str
     job: FollowJob
@@ -21,8 +25,10 @@ class DatabaseSettings:
 class FolderSettings:
     """A folder to copy from ``source`` on the old server to ``target``, which belongs to ``user``.
 
-    Only a shared folder has the other fields. Of all its hosts, the one that holds ``lock_file`` copies it. For the
-    rest, see `SharedFolderTerms`.
+    ``job`` is the name under which the progress is reported. The optional fields are set only for a shared folder:
+
+    - ``lock_file``: only the host that holds this lock copies the folder.
+    - ``bulk_load``, ``local_copy``, ``check_copy``: see `SharedFolderTerms`.
     """
 
     job: str
@@ -37,7 +43,13 @@ class FolderSettings:
 
 @dataclass(frozen=True, slots=True)
 class ImporterSettings:
-    """The settings of one host. ``sudo`` is the prefix with which a command runs as root on the old server."""
+    """The importer's settings on one host.
+
+    - ``hooks_folder``: the programs that switch visitors between the old site and the new application.
+    - ``opened_file``: a marker that exists once this host knows that the cutover is committed.
+    - ``old_program``: the command line of Holdfast's helper program on the old server.
+    - ``sudo``: the prefix with which a command runs as root on the old server.
+    """
 
     host: str
     config_folder: Path
@@ -52,7 +64,7 @@ class ImporterSettings:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A job's `FollowState`. The copy has everything that the old server had at the Unix time ``current_at_s``."""
+    """A job's `FollowState` as it is stored. The copy is complete up to the Unix time ``current_at_s``."""
 
     is_copied: bool
     current_at_s: float | None

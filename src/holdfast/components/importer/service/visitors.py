@@ -1,4 +1,8 @@
-"""Direct this host's visitors as the record says: to the old site, into a queue, or to the new application."""
+"""Route this host's visitors during a live import.
+
+There are three modes: FORWARD sends requests to the old site, HOLD queues them, and OPEN sends them to the new
+application. The mode follows from the cutover record (`model/cutover.py`), which the old server keeps.
+"""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -14,23 +18,25 @@ from .settings import ImporterSettings, Reports
 
 JOB = "visitors"
 HOOK_TIMEOUT_S, WATCH_TIMEOUT_S, HOLD_WATCH_TIMEOUT_S = 30.0, 10.0, 1.0
-# After the deadline, requests are held this much longer while the old site reopens.
+# If a cutover exceeds its time limit, requests are held this much longer, so that the old site can reopen.
 REOPEN_WAIT_S = 5.0
 
 
 class VisitorsJob:
-    """Runs this host's hooks whenever the record calls for another mode."""
+    """Switches this host's mode, by running each program in the hooks folder with the new mode as its argument."""
 
     def __init__(self, settings: ImporterSettings, reports: Reports) -> None:
         self._settings, self._reports = settings, reports
-        self._mode, self._held_attempt, self._hold_until_s = "", -1, 0.0
+        self._mode = ""
+        # The last cutover attempt for which requests were held, and when that hold must end.
+        self._held_attempt, self._hold_until_s = -1, 0.0
 
     def run(self) -> None:
-        """Follow the record until this host has opened. Raises HostError, OSError."""
+        """Track the cutover record until this host is in the mode OPEN. Raises HostError, OSError."""
         if self._settings.opened_file.exists():
             self._switch(OPEN)
         elif self._mode != HOLD or time.monotonic() > self._hold_until_s:
-            # Forwarding is safe whatever the record says, because at worst the old site is fenced.
+            # Forwarding is safe whatever the record says, because at worst the old site refuses the request.
             self._switch(FORWARD)
         if self._mode != OPEN:
             self._follow_record()
@@ -50,6 +56,7 @@ class VisitorsJob:
                     self._switch(HOLD)
                 else:
                     self._switch(FORWARD)
+                # In these states the old server waits for each edge host to confirm that it is ready.
                 if record.state in (cutover.VERIFYING, cutover.HOLDING) and self._settings.host not in record.votes:
                     link.vote(self._settings.host, record)
                 self._reports.withdraw(JOB)
