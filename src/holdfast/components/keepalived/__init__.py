@@ -6,8 +6,9 @@ from holdfast.components.keepalived.probes import find_violations, probes
 from holdfast.components.keepalived.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
-# This component needs no switchover command: when keepalived stops, it sends an advert with priority 0, and another
-# host takes the address at once. An apply changes the address's holder last, so that the address moves only once.
+# This component needs no switchover command: when keepalived stops, it sends a VRRP advertisement with priority 0,
+# and another host takes the address at once. `holdfast apply` updates the host that holds the address last, so that
+# the address moves only once.
 component = Component(
     name="keepalived",
     purpose="keeps the floating address on a working server",

@@ -22,27 +22,27 @@ INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
 # The holder of the floating address sends a VRRP advertisement (advert) at this interval.
 ADVERT_INTERVAL_S = 0.02
-# The first standby takes over after `SILENT_ADVERTS` missed adverts plus VRRP's skew time, 0.25 s in all. The usual
-# setting, three adverts at intervals of 0.1 s, is too sensitive: with 30 % packet loss each way, three adverts in a
-# row are lost every other second.
-# Each further standby waits `STEP_ADVERTS` adverts longer. With equal timeouts, two standbys would take over at once,
-# and after one of them gave the address up, other machines' ARP caches might still point to it.
+# The first standby takes over after `SILENT_ADVERTS` missed adverts plus VRRP's skew time, 0.25 s in all. VRRP's
+# usual limit of three missed adverts at 0.1 s is too sensitive: with 30 % packet loss in each direction, it would be
+# reached every two seconds.
+# Each further standby waits `STEP_ADVERTS` adverts longer. With equal timeouts, two standbys would take over at once.
+# One would then give the address up, but other machines' ARP caches might still point to that host.
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
 # The time without a holder after the holder has died. It was measured at 0.5 to 0.8 s.
-MOVE_S = 1.0
+FAILOVER_S = 1.0
 # If a hosting provider routes the address, the new holder calls the provider's API after this further delay. During
 # the delay, the holder confirms its role and finds out where the provider currently routes the address.
 PROVIDER_CALL_DELAY_S = 2.0
-# A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
-# another host seemed to hold it may take the address again after this time.
+# A host that has been silent this long is no longer counted in the quorum. Also, a host that gave up the address to
+# a suspected other holder may take the address again after this time.
 PEER_MEMORY_S = 90.0
-# The interval of the holder's gratuitous ARP, by the host's rank in the order of succession. The intervals differ
-# because two holders may be cut off from each other, but not from clients. Clients follow the latest announcement,
-# and with equal intervals that could always come from the wrong holder.
+# The interval at which a holder repeats its gratuitous ARP, for the first host, the second host, and so on. After a
+# partition, two holders may both reach the clients, which follow the latest announcement. With equal intervals, the
+# wrong holder could always be the last to announce.
 ARP_INTERVALS_S = (2, 3, 5, 7, 11)
-# The first host's VRRP priority, the holder's bonus, and the penalty for a failed check. With these values a holder
-# always outranks a host that returns from a failure. A healthy host has a priority of at least 20, and a host whose
-# check fails has at most 20.
+# The first host's VRRP priority, the bonus for holding the address, and the penalty for a failed health check.
+# The bonus keeps a recovered host from taking the address back. The penalty lowers any priority to at most 20, and a
+# healthy host has at least 20.
 FIRST_PRIORITY, HOLDER_BONUS, FAILED_CHECK_PENALTY = 120, 100, 200
 
 
@@ -60,11 +60,14 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def address_move_s(spec: Spec) -> float:
     """Return how many seconds pass between the holder's death and the moment when visitors reach the next holder."""
     announce = spec.edge.announce
-    return MOVE_S + (PROVIDER_CALL_DELAY_S + announce.takes_s if announce and spec.edge.moved_by_provider else 0)
+    if announce and spec.edge.moved_by_provider:
+        provider_delay_s = PROVIDER_CALL_DELAY_S + announce.takes_s
+        return FAILOVER_S + provider_delay_s
+    return FAILOVER_S
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage that a loss of members causes: the time to move the address, if any member is left."""
+    """Return the outage that the loss of edge hosts causes: the time to move the address, if any host is left."""
     if loss.surviving_hosts and not loss.missing_kinds:
         return Outage(address_move_s(context.spec), "the floating address moves")
     return Outage(UNTIL_REPAIRED, "no server holds the floating address")
@@ -107,7 +110,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # The script writes `INTERFACE_FILE`, which `CONFIG` includes, and then has keepalived check both files.
         Unit(UNIT, verify=(INTERFACE_SCRIPT, "verify")),
         Package("python3"),
-        # A restart of vip-watch counts only as a reload, because it never moves the address.
+        # These changes restart vip-watch. They are declared as reloads, because that restart interrupts no visitor.
         code_digest_file(WATCH_UNIT, "keepalived", Effect.RELOAD),
         File(WATCH_SETTINGS_FILE, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{WATCH_UNIT}", watch_unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),

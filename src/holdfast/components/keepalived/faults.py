@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from holdfast.components.injections import drop_packets, on_each_member, read_dropped_packets
-from holdfast.components.keepalived.build import INTERFACE_FILE, UNIT
+from holdfast.components.keepalived.build import INTERFACE_FILE, UNIT, VRRP_PROTOCOL
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone, Targets
 from holdfast.model.probes import Output
@@ -55,11 +55,12 @@ def _block_adverts(context_by_host: dict[str, Context], targets: Targets) -> tup
         is_target = host in targets.hosts
         senders = (name for name in context_by_host if name != host and (is_target or name in targets.hosts))
         addresses = (context_by_host[name].host.address for name in senders)
-        if rules := tuple(f"ip saddr {address} ip protocol 112 counter drop" for address in addresses):
-            injection = drop_packets(host, "adverts", rules, ())
+        if rules := tuple(f"ip saddr {address} ip protocol {VRRP_PROTOCOL} counter drop" for address in addresses):
+            injection = drop_packets(host, "adverts", incoming=rules, outgoing=())
             if is_target:
                 # Only the holder sends adverts, so its own filter may have nothing to drop.
-                injection = replace(injection, evidence=(replace(injection.evidence[0], read=read_advert_filter),))
+                evidence = replace(injection.evidence[0], read=read_advert_filter)
+                injection = replace(injection, evidence=(evidence,))
             injections.append(injection)
     return tuple(injections)
 

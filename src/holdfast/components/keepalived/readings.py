@@ -6,9 +6,9 @@ HOLDER, STANDBY = "holder", "standby"
 
 
 def read_vrrp(answer: Answer) -> Reading:
-    """Return the reading for the probe's facts.
+    """Return this host's health and VRRP role. The probe's answer has these keys:
 
-    - ``unit``, ``watch``: the systemd states of keepalived and of vip-watch.
+    - ``unit``, ``watch``: the systemd states of keepalived and of vip-watch, the service that runs its checks.
     - ``address``: the interface that has the floating address, if any.
     - ``why``: the reason why this host must not hold the address, if any.
     """

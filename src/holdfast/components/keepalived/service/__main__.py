@@ -2,12 +2,12 @@
 
 It writes the results to files that keepalived tracks, and reads keepalived's state changes from a pipe.
 
-If keepalived ran the checks itself, it would have to fork for each one, and a fork waits for all processes that are
-mapping the same libraries. On a busy host this delayed the VRRP adverts by 0.6 s, and a second host took the floating
-address.
+keepalived could run the checks itself, but it would fork for each one. A fork can block on kernel locks that other
+processes hold while they map the same libraries. On a busy host this delayed the VRRP advertisements by 0.6 s, and a
+second host took the floating address.
 
-This program runs with real-time priority. It does not import `holdfast.host`, because the import would stall
-the host at each start.
+This program does not import `holdfast.host`. It runs with real-time priority, so a slow import would keep other
+processes off the CPU at each start.
 """
 
 import json
@@ -29,8 +29,12 @@ from .peers import Peers, PeerSockets, open_advert_socket, poll_peers_forever
 # A killed edge restarts within half a second, so two failed checks in a row indicate a longer failure.
 EDGE_CHECK_INTERVAL_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
 EDGE_TIMEOUT_S = 1.0
-# The name of the file from which keepalived learns that the edge has failed.
-EDGE_FAILED_FILE = "front"
+# The files in the folder that this program shares with keepalived.
+EDGE_FAILED_FILE = "front"  # 1 while this host's edge fails its check
+YIELD_FILE, YIELD_REASON_FILE = "yields", "why"  # 1 while this host must not hold the address, and the reason
+HOLDER_FILE = "holder"  # 1 while this host holds the address
+ISOLATED_FILE = "alone"  # 1 while no other edge host answers
+EVENT_PIPE = "news"  # keepalived writes its state changes here
 # The names of the VRRP states, as keepalived writes them to its pipe.
 HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
 ROUTES = Path("/proc/net/fib_trie")
@@ -70,13 +74,14 @@ class HealthStreak:
 
     def __init__(self, fall: int, rise: int) -> None:
         self.is_healthy = True
-        self._results_needed = {True: fall, False: rise}
+        self._fall, self._rise = fall, rise
         self._contrary_results = 0
 
     def record(self, success: bool) -> bool:
         """Record the result of a check; return whether the health state has changed."""
         self._contrary_results = 0 if success == self.is_healthy else self._contrary_results + 1
-        if self._contrary_results < self._results_needed[self.is_healthy]:
+        results_needed = self._fall if self.is_healthy else self._rise
+        if self._contrary_results < results_needed:
             return False
         self.is_healthy, self._contrary_results = success, 0
         return True
@@ -85,8 +90,8 @@ class HealthStreak:
 def is_edge_answering(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
     """Return whether this host's edge answers an HTTP request; an open port proves nothing if the edge hangs.
 
-    Plain HTTP takes a third of the CPU time of TLS, and the same workers serve both ports. The request goes to this
-    host, regardless of which host holds the floating address.
+    The check uses plain HTTP, which takes a third of the CPU time of HTTPS and is served by the same workers. The
+    request goes to this host, regardless of which host holds the floating address.
     """
     try:
         with socket.create_connection((address, port), EDGE_TIMEOUT_S) as connection:
@@ -108,9 +113,11 @@ def is_local_address(address: str, routes: Path = ROUTES) -> bool:
 
 def parse_holder_event(line: str) -> bool | None:
     """Parse an event from keepalived's pipe: whether this host is now the holder, or None for other events."""
-    # An event looks like this: INSTANCE "vip" MASTER 120. The padding allows for shorter lines.
-    kind, _, state, *_ = [*line.split(), "", "", ""]
-    return state == HOLDER if kind == "INSTANCE" and state in (HOLDER, *OTHER_STATES) else None
+    # An event looks like this: INSTANCE "vip" MASTER 120
+    match line.split():
+        case ["INSTANCE", _, state, *_] if state in (HOLDER, *OTHER_STATES):
+            return state == HOLDER
+    return None
 
 
 def write_flag(path: Path, value: bool) -> None:
@@ -181,8 +188,8 @@ def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> No
 
 def report_yield(folder: Path, reason: str) -> None:
     """Tell keepalived whether this host must give up the address. ``reason`` says why, or is "" if it need not."""
-    (folder / "why").write_text(f"{reason}\n" if reason else "")
-    write_flag(folder / "yields", bool(reason))
+    (folder / YIELD_REASON_FILE).write_text(f"{reason}\n" if reason else "")
+    write_flag(folder / YIELD_FILE, bool(reason))
     log_message(
         f"this host must not hold the address: {reason}" if reason else "this host may hold the address again"
     )
@@ -214,7 +221,7 @@ def main(settings: VipWatchSettings) -> None:
     """Check the edge, query the other edge hosts and track the holder, forever."""
     folder = Path(settings.folder)
     start_vital_thread(lambda: check_edge_forever(settings))
-    holder_file = folder / "holder"
+    holder_file = folder / HOLDER_FILE
     was_standby = bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
     holder_state = HolderState(settings.vip, was_standby)
     own_name, hosts = settings.host, settings.hosts
@@ -223,9 +230,9 @@ def main(settings: VipWatchSettings) -> None:
         gateway = make_gateway(settings)
         peers = Peers(own_name, peer_names, holder_state.held_s, memory_s, gateway)
         sockets = PeerSockets(peers, hosts, settings.peer_port, settings.router, open_advert_socket(), Pings(gateway))
-        report_alone = partial(write_flag, folder / "alone")
+        report_alone = partial(write_flag, folder / ISOLATED_FILE)
         start_vital_thread(lambda: poll_peers_forever(sockets, partial(report_yield, folder), report_alone))
-    track_holder(folder / "news", holder_file, holder_state)
+    track_holder(folder / EVENT_PIPE, holder_file, holder_state)
 
 
 if __name__ == "__main__":

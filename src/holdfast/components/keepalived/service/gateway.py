@@ -16,14 +16,14 @@ from pathlib import Path
 
 ROUTES = Path("/proc/net/route")
 _ECHO_REQUEST, _ECHO_REPLY, _ICMP_HEADER = 8, 0, struct.Struct("!BBHHH")
-# This many replies to the floating address may be lost by chance, in addition to the general packet loss. If more are
-# lost, the gateway is taken to be sending them to another holder.
+# Pings from the floating address may lose this many replies by chance, on top of the network's general packet loss.
+# More losses mean that the gateway sends the replies to another holder.
 TOLERATED_LOSSES = 5
 REPLY_TIMEOUT_S = 0.5
 # The ping interval in normal operation. These pings establish whether the gateway answers pings at all.
 IDLE_PING_INTERVAL_S = 5.0
-# After this host becomes isolated, another host takes over within this time. So replies that are lost later are no
-# sign of a takeover.
+# If another host takes over, it does so within this time of this host becoming isolated. Replies that are lost later
+# must have another cause.
 TAKEOVER_S = 10.0
 # The ping interval if visitors arrive on a separate interface, the uplink.
 UPLINK_PING_INTERVAL_S = 0.5
@@ -46,7 +46,7 @@ class GatewayVerdict(Enum):
 
 
 class Uplink:
-    """The health of a separate public interface: when the latest run of gateway replies began and ended."""
+    """The health of a separate public interface, judged by the latest unbroken series of gateway replies."""
 
     def __init__(self, now_s: float) -> None:
         self.first_reply_s = self.last_reply_s = now_s
@@ -67,7 +67,9 @@ class Uplink:
 
 
 class Gateway:
-    """Counts pings and replies since the last contact with a peer, for the host's own and the floating address.
+    """Counts the pings and replies since the last contact with a peer, and draws a `GatewayVerdict` from them.
+
+    The host's own address and the floating address are counted separately.
 
     After another host seems to have taken over, the verdict stays ``ELSEWHERE`` for ``takeover_memory_s``.
     """
@@ -94,13 +96,16 @@ class Gateway:
     def pings_to_send(
         self, gateway_address: str, is_holder: bool, misses_adverts: bool
     ) -> dict[str, tuple[str, str]]:
-        """Return the pings as (source, target). Each key is the address under test: ``own_address`` or ``vip``.
+        """Map each address under test (``own_address`` or ``vip``) to the source and the target of its ping.
 
         On a separate uplink the source is "", which lets the kernel choose it. The uplink's gateway could not reply
         to ``own_address``, because it has no route to the network that the hosts use among themselves.
         """
-        gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway_address)}
-        return gateway_ping | ({self.vip: (self.vip, gateway_address)} if is_holder else {})
+        source = "" if self.uplink else self.own_address
+        pings = {self.own_address: (source, gateway_address)}
+        if is_holder:
+            pings[self.vip] = (self.vip, gateway_address)
+        return pings
 
     def reachability(self, now_s: float, since_s: float) -> GatewayVerdict:
         """Return ``REACHABLE`` if the gateway answers this host, else ``SILENT`` or ``UNKNOWN``.
@@ -108,6 +113,7 @@ class Gateway:
         Only replies after ``since_s`` count.
         """
         own_reply_s = self.last_reply_s[self.own_address]
+        # Silence proves nothing if the gateway was not answering even before the peers fell silent.
         if not own_reply_s or own_reply_s < self.last_peer_contact_s - 2 * IDLE_PING_INTERVAL_S:
             return GatewayVerdict.UNKNOWN
         if own_reply_s < max(since_s, now_s - REPLY_TIMEOUT_S):
@@ -143,8 +149,8 @@ class RoutedGateway(Gateway):
 
     Here ``takeover_memory_s`` is the longest time that the provider needs to move the address.
 
-    At such a provider, the gateway's replies to the floating address arrive late or never. Instead, a standby pings
-    the floating address itself. ``is_vip_local`` returns whether that address is on an interface of this host.
+    In such a network, the replies to pings *from* the floating address arrive late or never. So a standby sends pings
+    *to* that address instead. ``is_vip_local`` returns whether the address is on an interface of this host.
     """
 
     def __init__(
@@ -164,8 +170,10 @@ class RoutedGateway(Gateway):
         """Return the ping to the gateway, plus one to the floating address while no VRRP adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
         should_ping_vip = misses_adverts and not self.is_vip_local()
-        pings = super().pings_to_send(gateway_address, False, misses_adverts)
-        return pings | {self.vip: ("", self.vip)} if should_ping_vip else pings
+        pings = super().pings_to_send(gateway_address, is_holder=False, misses_adverts=misses_adverts)
+        if should_ping_vip:
+            pings[self.vip] = ("", self.vip)
+        return pings
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
         """Return the current verdict, from the replies of the gateway and of the floating address."""
@@ -173,11 +181,12 @@ class RoutedGateway(Gateway):
         is_vip_answering = vip_reply_s > self.last_peer_contact_s and now_s - vip_reply_s < self.takeover_memory_s
         if held_s is None and is_vip_answering:
             return GatewayVerdict.ELSEWHERE
-        if held_s is not None and now_s - held_s < self.last_peer_contact_s:
+        # A holder that loses contact with its peers cannot see whether one of them takes over, so it assumes a
+        # takeover at the time of the last contact. The verdict is then UNKNOWN for as long as the provider may need
+        # to move the address. During that time, the majority rule in `quorum.py` decides.
+        was_holder_at_last_contact = held_s is not None and now_s - held_s < self.last_peer_contact_s
+        if was_holder_at_last_contact:
             self.takeover_seen_s = self.last_peer_contact_s
-        # An isolated holder cannot see whether a peer takes over, so it assumes a takeover at the last contact. It
-        # gets no verdict until the provider could have moved the address. Meanwhile the majority rule in `quorum.py`
-        # decides.
         verdict = self.reachability(now_s, since_s)
         is_in_doubt = verdict is GatewayVerdict.REACHABLE and self._remembers_takeover(now_s)
         return GatewayVerdict.UNKNOWN if is_in_doubt else verdict
@@ -226,11 +235,13 @@ class Pings:
 
     def _handle_packet(self, address: str, packet: bytes, now_s: float) -> None:
         # The packet is padded, because anyone can send a truncated one.
-        kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(packet + bytes(_ICMP_HEADER.size), header_bytes(packet))
+        kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(
+            packet + bytes(_ICMP_HEADER.size), ip_header_length(packet)
+        )
         # Bytes 12 to 15 of the IP header are the source address.
         sender = socket.inet_ntoa(packet[12:16])
         if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and address == self.gateway.vip:
-            # A provider's NAT has led the ping of the floating address back to this host. The reply will come from
+            # A provider's NAT has routed the ping to the floating address back to this host. The reply will come from
             # this host itself, and must not count as a sign of another holder.
             self.looped_back_s = now_s
         elif (kind, identifier, sender) == (_ECHO_REPLY, self.identifier, self.targets[address]):
@@ -239,7 +250,7 @@ class Pings:
                 self.gateway.record_reply(address, now_s)
 
 
-def header_bytes(packet: bytes) -> int:
+def ip_header_length(packet: bytes) -> int:
     """Return the length of a packet's IPv4 header. The low half of the first byte holds it, in 32-bit words."""
     return 4 * (packet[0] & 0x0F)
 

@@ -1,8 +1,9 @@
 """UDP queries between edge hosts: which hosts are alive, and which one holds the floating address.
 
-Only the holder sends VRRP adverts. A standby that misses them cannot distinguish a dead holder from a dead link, and
-the holder does not notice that they are lost. So every host also answers UDP queries. Queries still get through if
-only adverts are dropped. If the link between two hosts is cut, a third host can report which of them is the holder.
+Only the holder of the address sends VRRP advertisements (adverts). A standby that misses them cannot distinguish a
+dead holder from a dead link, and the holder does not notice that they are lost. So every host also answers UDP
+queries, which still get through if only adverts are dropped. If the link between two hosts is cut, a third host can
+report which of them is the holder.
 """
 
 import select
@@ -12,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
 
-from .gateway import MAX_GAP_S, Gateway, GatewayVerdict, Pings, header_bytes
+from .gateway import MAX_GAP_S, Gateway, GatewayVerdict, Pings, ip_header_length
 from .quorum import EdgeView, reason_to_yield
 
 VRRP_PROTOCOL, RESIGN_PRIORITY = 112, 0
@@ -20,12 +21,12 @@ QUERY, ANSWER_PREFIX = b"who holds?", "holds"
 # A host appends this to its answer if it has a separate public interface (an uplink), and that interface works.
 UPLINK_HEALTHY_SUFFIX = " +uplink"
 # Adverts come every 0.02 s, and keepalived on the first standby takes over after 0.25 s without one. This program
-# must have its peers' answers by then. To avoid waking up for each advert, it reads them every `ADVERT_POLL_S`. When
-# it has read none for `ADVERT_SILENCE_S`, which is 0.08 to 0.12 s after the last advert, it queries the peers. It
-# decides `STANDBY_GRACE_S` later.
+# must decide before that. It reads the adverts in batches, every `ADVERT_POLL_S`. After `ADVERT_SILENCE_S` without an
+# advert it queries the peers, and `STANDBY_GRACE_S` later it decides. Because of the batching, the queries go out
+# 0.08 to 0.12 s after the last advert.
 ADVERT_POLL_S, ADVERT_SILENCE_S = 0.04, 0.07
-# An answer names the sender of an advert as a holder for only this long after the advert arrived. So no answer
-# still names a dead holder when a standby decides whether to take over.
+# For this long after receiving an advert, a host reports the sender as a holder. The time is short, so that a dead
+# holder is no longer reported when a standby decides whether to take over.
 ADVERT_VALID_S = 0.08
 # How long a host waits for answers after its `Situation` has changed. A holder waits longer, because its peers may
 # be busy, and a slow link has a round trip of 0.4 s. As a result, a holder that is cut off gives up the address a
@@ -33,8 +34,7 @@ ADVERT_VALID_S = 0.08
 HOLDER_GRACE_S, STANDBY_GRACE_S = 0.9, 0.05
 # How long a standby relies on a peer's answer.
 ANSWER_VALID_S = 0.25
-# `IDLE_QUERY_S` is the query interval of a standby that receives adverts. Such a standby queries only to learn how
-# many peers are alive. `HOLDER_QUERY_S` is the query interval of the holder.
+# The query interval of a standby that receives adverts (it only counts the live peers), and that of the holder.
 IDLE_QUERY_S, HOLDER_QUERY_S = 1.0, 0.2
 # When adverts or answers are missing, a host sends queries at the fast interval for `FAST_QUERY_PERIOD_S`, and then
 # at the slow one. It needs many attempts, because with 30 % packet loss half of the queries go unanswered.
@@ -88,7 +88,8 @@ class Peers:
             self.adverts.pop(holder, None)
         else:
             first_s, last_s = self.adverts.get(holder, (now_s, now_s))
-            self.adverts[holder] = (first_s if now_s - last_s < ADVERT_SILENCE_S else now_s, now_s)
+            was_interrupted = now_s - last_s >= ADVERT_SILENCE_S
+            self.adverts[holder] = (now_s if was_interrupted else first_s, now_s)
 
     def record_answer(self, peer: str, text: str, now_s: float) -> None:
         """Record a peer's answer."""
@@ -123,7 +124,8 @@ class Peers:
 
     def find_reason_to_yield(self, now_s: float) -> str | None:
         """Return the reason why this host must not hold the address, "" if it may, or None if undecided."""
-        held_s, last_advert_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
+        held_s = self.held_s()
+        last_advert_s = max((last_s for _, last_s in self.adverts.values()), default=0.0)
         misses_adverts = now_s - last_advert_s >= ADVERT_SILENCE_S
         if held_s is not None:
             situation = Situation.HOLDER
@@ -136,8 +138,14 @@ class Peers:
             return None
         answers = self._recent_answers(now_s)
         verdict = GatewayVerdict.UNKNOWN if answers else self.gateway.verdict(now_s, self.situation_since_s, held_s)
-        host_count, better_peers = self._count_known_hosts(now_s), self._peers_with_better_uplink(now_s)
-        view = EdgeView(held_s, not misses_adverts, answers, host_count, verdict, better_peers)
+        view = EdgeView(
+            held_s=held_s,
+            receives_adverts=not misses_adverts,
+            peer_reports=answers,
+            host_count=self._count_known_hosts(now_s),
+            gateway_verdict=verdict,
+            peers_with_uplink=self._peers_with_better_uplink(now_s),
+        )
         return reason_to_yield(self.own_name, view)
 
     def _peers_with_better_uplink(self, now_s: float) -> tuple[str, ...]:
@@ -173,8 +181,10 @@ def format_answer(holders: Mapping[str, float]) -> str:
 
 def parse_answer(text: str) -> dict[str, float]:
     """Parse an answer; return no holders if it is malformed."""
-    kind, *fields = text.split() or [""]
-    pairs = [field.partition("=") for field in fields if kind == ANSWER_PREFIX]
+    words = text.split()
+    if not words or words[0] != ANSWER_PREFIX:
+        return {}
+    pairs = [word.partition("=") for word in words[1:]]
     with suppress(ValueError):
         return {holder: float(held_s) for holder, _, held_s in pairs}
     return {}
@@ -235,7 +245,7 @@ class PeerSockets:
                 data, (sender, _) = self.adverts.recvfrom(2048)
                 # The three bytes after the IP header are the version and type, the router ID, and the priority. The
                 # packet is padded, in case it is truncated.
-                _, router, priority = (data[header_bytes(data) :] + bytes(3))[:3]
+                _, router, priority = (data[ip_header_length(data) :] + bytes(3))[:3]
                 if router == self.router_id and sender in self.peer_by_address:
                     self.peers.record_advert(self.peer_by_address[sender], priority, time.monotonic())
 
@@ -292,8 +302,9 @@ def poll_peers_forever(
         if reason is not None and bool(reason) != bool(reported_reason):
             report_yield(reason)
             reported_reason = reason
-        if is_alone != (now_s - peers.gateway.last_peer_contact_s > MAX_GAP_S):
-            is_alone = not is_alone
+        are_peers_silent = now_s - peers.gateway.last_peer_contact_s > MAX_GAP_S
+        if are_peers_silent != is_alone:
+            is_alone = are_peers_silent
             report_alone(is_alone)
         if now_s - last_query_s >= peers.query_interval_s(now_s):
             sockets.query_peers()

@@ -11,7 +11,7 @@ from holdfast.host.waiting import FOREVER
 
 def collect(settings_file: str, units: Sequence[str]) -> dict[str, str]:
     """Return the facts that `read_vrrp` describes. ``units`` are those of keepalived and of vip-watch."""
-    # The installed settings name the address in use, which an apply may be about to change.
+    # Take the address from the installed settings, because the cluster file may name one that is not yet applied.
     settings = json.loads(Path(settings_file).read_text())
     unit_state, watch_state = read_unit_states(*units)
     listing = commands.output(("ip", "-oneline", "-4", "address", "show", "to", f"{settings['vip']}/32"), FOREVER)

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from .gateway import GatewayVerdict
 
-# A holder yields to a rival holder only if the rival has held the address for at least this long. A report of a newer
-# rival may be outdated: two holders that receive each other's VRRP adverts settle the conflict within milliseconds,
-# but on a slow link peers may still report both afterwards.
+# A host gives up the address to a rival only if the rival has held it for at least this long. A more recent conflict
+# may already be over: two holders that receive each other's VRRP advertisements (adverts) settle it within
+# milliseconds, but on a slow link the peers' reports lag behind.
 RIVAL_MIN_HELD_S = 1.0
 
 
@@ -17,8 +17,8 @@ class EdgeView:
 
     - ``held_s``: how long this host has held the address, or None on a standby.
     - ``receives_adverts``: whether another host's adverts arrive.
-    - ``peer_reports``: for each peer that answers, the holders that it knows of, and how long each has held the
-      address. A peer names itself if it is a holder, and it names the hosts whose adverts it receives.
+    - ``peer_reports``: maps each peer that answers to ``{holder: seconds held}``. A peer lists itself if it holds the
+      address, and every host whose adverts it receives.
     - ``host_count``: the number of edge hosts seen recently, including this one.
     - ``gateway_verdict``: the result of pinging the gateway. It is used only if no peer answers.
     - ``peers_with_uplink``: the peers whose uplink (a separate public interface) works. It is empty unless this
@@ -52,7 +52,8 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
                 continue
             # A standby yields to any holder. Of two holders, the newer one keeps the address, because
             # clients follow the latest gratuitous ARP. The host names break a tie.
-            if view.held_s is None or (held_s >= RIVAL_MIN_HELD_S and (held_s, holder) < (view.held_s, own_name)):
+            is_rival_newer = view.held_s is not None and (held_s, holder) < (view.held_s, own_name)
+            if view.held_s is None or (is_rival_newer and held_s >= RIVAL_MIN_HELD_S):
                 source = "by its own report" if reporter == holder else f"reported by {reporter}"
                 return f"{holder} holds the address ({source}), but its adverts do not arrive here"
     return ""
