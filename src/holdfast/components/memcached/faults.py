@@ -34,8 +34,10 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _inject_flush(host: str, address: str) -> Injection:
-    flush, stats = (("bash", "-c", script, "drill", address, str(PORT)) for script in (_FLUSH, STATS_SCRIPT))
-    return Injection(host, (flush,), (), (Evidence(stats, read_flush_count),))
+    # "drill" becomes the script's $0.
+    arguments = ("drill", address, str(PORT))
+    evidence = Evidence(("bash", "-c", STATS_SCRIPT, *arguments), read_flush_count)
+    return Injection(host, inject=(("bash", "-c", _FLUSH, *arguments),), heal=(), evidence=(evidence,))
 
 
 def read_flush_count(output: Output) -> str:

@@ -1,4 +1,4 @@
-"""Options of a cache layer served by memcached, and what the loss of a server costs."""
+"""Options of a cache layer served by memcached, and the risks that `holdfast check` reports for it."""
 
 from typing import Annotated
 
@@ -8,9 +8,11 @@ from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.spec import ApplicationOptions, Layer, ShardedOptions, Spec
 
-_MEGABYTES = {"mb": 1, "gb": 1024}
+_MEGABYTES_PER_UNIT = {"mb": 1, "gb": 1024}
 
-Memory = Annotated[str, PlainValidator(size_validator("256mb", tuple(_MEGABYTES))), size_schema(*_MEGABYTES)]
+Memory = Annotated[
+    str, PlainValidator(size_validator("256mb", tuple(_MEGABYTES_PER_UNIT))), size_schema(*_MEGABYTES_PER_UNIT)
+]
 
 
 class MemcachedOptions(ShardedOptions):
@@ -33,7 +35,8 @@ class MemcachedOptions(ShardedOptions):
     @property
     def megabytes(self) -> int:
         """``maxmemory`` in megabytes, the unit that memcached expects."""
-        return int(self.maxmemory[:-2]) * _MEGABYTES[self.maxmemory[-2:]]
+        amount, unit = self.maxmemory[:-2], self.maxmemory[-2:]
+        return int(amount) * _MEGABYTES_PER_UNIT[unit]
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
