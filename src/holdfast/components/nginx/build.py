@@ -40,9 +40,9 @@ HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
 RELOAD_PROGRAM, RESTART_PROGRAM = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
 CONNECTION_LIMIT_RULES, RESTART_HOLD_RULES = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # How long a restart waits for requests in flight.
-DRAIN_S = 2
+RESTART_DRAIN_S = 2
 # How long new connections may be held back during a restart.
-HOLD_S = 5
+RESTART_HOLD_S = 5
 # This file exists while a reload or restart is imminent.
 CLOSING_FLAG = "/run/holdfast-edge/closing"
 # This file exists while the disk is too full for uploads.
@@ -50,10 +50,10 @@ DISK_FULL_FLAG = "/run/holdfast-edge/no-room"
 # nginx appends a byte to this file for each upload. systemd watches the file, and then checks the free disk space.
 UPLOAD_TRIGGER = "/run/holdfast-uploaded"
 DISK_CHECK_PROGRAM, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
-# The Host header of health checks. With a name of their own, they cannot collide with an application's URL paths.
+# The Host header of health checks. A separate host name keeps their URLs apart from those of the applications.
 LOCAL_NAME = "edge.holdfast.internal"
-# The port of a local server that answers 404 to everything. When another edge host asks for a cached asset, nginx
-# uses this server as the upstream: the 404 makes nginx serve its cache entry even if that is stale.
+# The port of a local server that answers every request with 404. It is the upstream for requests in which another
+# edge host asks for a cached asset. On a 404, nginx serves its cached copy, even a stale one.
 NOT_FOUND_PORT = 7903
 # The access log has one JSON object per line.
 ACCESS_LOG = LogFileTerms(
@@ -68,8 +68,8 @@ LOG_SETTINGS, LOG_UNIT = "/etc/logrotate.d/nginx", "nginx-logrotate"
 LOG_FILE_MB, LOGS_MB = 100, 500
 # How long transfers may continue after a reload, and how long a stream may be idle.
 WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
-# The kinds of static assets in nginx.conf. "code" is scripts, styles and fonts. "unsaid" is a script, style or font
-# that is known only by its extension, because the client did not say what it requests (Sec-Fetch-Dest).
+# The kinds of static assets, as nginx.conf names them. The request header Sec-Fetch-Dest decides between "code"
+# (scripts, styles and fonts) and "picture". "unsaid" is code that is recognised only by its file extension.
 ASSET_KINDS = ("code", "picture", "unsaid")
 # These two values limit the number of concurrent uploads; see `max_concurrent_uploads`.
 ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
@@ -77,7 +77,7 @@ ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
 # 2 GB. If the cluster file allows larger bodies, the largest ones are buffered on disk.
 MAX_IN_MEMORY_BODY_BYTES = 128 * 1024**2
 SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
-# After a reload, the old workers finish their requests. Only the workers of this many reloads are kept running.
+# After a reload, the old workers finish their requests. At most this many generations of old workers keep running.
 MAX_OLD_WORKER_SETS = 4
 
 # Renders a template with the values that are the same in every cluster.
@@ -104,7 +104,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     # `EdgeTerms` tell other components how to check the public port. They also name the unit, so that those
     # components can stop before nginx does.
     terms = EdgeTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
-    entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
+    public_offers = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
     needs = (
         # nginx need not wait for an application: it answers 502 until one is up.
         Need("http", starts_first=False, connects=False),
@@ -112,7 +112,8 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
         Need("public-certificate", optional=True, connects=False),
         *((Need("staging", starts_first=False, optional=True),) if spec.stagings else ()),
     )
-    offers, admissions = (*entries, Offer(ACCESS_LOG, NOT_FOUND_PORT)), listeners.admissions(NginxOptions.of(layer))
+    offers = (*public_offers, Offer(ACCESS_LOG, NOT_FOUND_PORT))
+    admissions = listeners.admissions(NginxOptions.of(layer))
     declaration = Declaration(offers, needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
     return with_relay(declaration) if spec.sites else declaration
 
@@ -143,8 +144,11 @@ def build(context: Context) -> tuple[Part, ...]:
             CONNECTION_LIMIT_RULES, _render("visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))
         ),
         Link(f"{FIREWALL_TABLES}/visitors.nft", CONNECTION_LIMIT_RULES),
-        File(RESTART_HOLD_RULES, _render("restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
-        File(RESTART_PROGRAM, _render("restart.sh.j2", drain_s=DRAIN_S), mode=0o755),
+        File(
+            RESTART_HOLD_RULES,
+            _render("restart.nft.j2", ports=listeners.public_ports(options), hold_s=RESTART_HOLD_S),
+        ),
+        File(RESTART_PROGRAM, _render("restart.sh.j2", drain_s=RESTART_DRAIN_S), mode=0o755),
         File(RELOAD_PROGRAM, _render("reload.sh.j2", max_worker_sets=MAX_OLD_WORKER_SETS), mode=0o755),
         systemd_drop_in(UNIT, _render("nginx.service.j2")),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
@@ -271,7 +275,8 @@ def path_prefix_pattern(path: str) -> str:
 def max_concurrent_uploads(options: NginxOptions) -> int:
     """Return how many large uploads one client may have in progress at once.
 
-    That is as many bodies of the maximum size as fit in 4 GB, up to ``connections_per_client``, but at least 8.
+    The limit is the number of maximum-size bodies that fit in 4 GB. It is capped at ``connections_per_client``, and
+    is never less than 8.
     """
     fitting_count = ALL_UPLOADS_BYTES // largest_body_bytes(options)
     return max(CONCURRENT_UPLOADS_MIN, min(fitting_count, options.connections_per_client))

@@ -32,6 +32,7 @@ _UNMOUNT_FULL_DISK = """
 ! mountpoint --quiet "$1" || umount --lazy "$1"
 ! systemctl --quiet is-active "$2" || systemctl kill --kill-whom=main --signal=SIGUSR1 "$2"
 """
+# Prints the state letter of each worker of the unit $1.
 _PRINT_WORKER_STATES = """
 main=$(systemctl show --property=MainPID --value "$1")
 group=$(systemctl show --property=ControlGroup --value "$1")
@@ -40,7 +41,7 @@ while read -r pid; do
     [ "$pid" = "$main" ] || sed -n 's/^State:[[:space:]]*\\([A-Za-z]\\).*/\\1/p' "/proc/$pid/status"
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# A worker that has ended meanwhile needs no signal.
+# Sends the signal $1 to the workers of the unit $2. A worker that has exited meanwhile is not an error.
 _SIGNAL_WORKERS = """
 main=$(systemctl show --property=MainPID --value "$2")
 group=$(systemctl show --property=ControlGroup --value "$2")
@@ -49,8 +50,8 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# Sends very long requests. If nginx logged them in full, 3,300 of them would take 250 MB. That is more than this
-# fault leaves free on the disk of a lab host.
+# Sends very long requests. If nginx logged them in full, 3,300 of them would take 250 MB. That would fill the
+# disk of a lab host, which this fault first fills to `_PREFILL_PERCENT`.
 _FLOOD = """
 import contextlib, http.client, itertools, ssl, sys, time
 link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())

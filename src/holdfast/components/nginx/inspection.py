@@ -1,4 +1,4 @@
-"""The edge's part in `holdfast status` and `holdfast diagnose`: its access log, and its open connections."""
+"""Examine nginx's access log and open connections, for `holdfast status` and `holdfast diagnose`."""
 
 from functools import partial
 
@@ -8,8 +8,10 @@ from holdfast.model.component import Context
 from holdfast.model.inspection import Inspection, Observation, Stage, Strength, Suspect
 from holdfast.model.probes import Answer, Call
 
-# A browser opens at most six connections to a site.
-MANY_CONNECTIONS, LONG_QUEUE = 200, 20
+# A client with this many connections is suspicious, because a browser opens at most six to a site.
+MANY_CONNECTIONS = 200
+# nginx counts as overloaded if this many connections are waiting to be accepted.
+LONG_QUEUE = 20
 
 
 def traffic(context: Context, sample_bytes: int) -> Call:
@@ -26,14 +28,15 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
 
 
 def read_edge(answer: Answer, host: str) -> Observation:
-    """Read the measurements of `service/inspection.py`."""
+    """Return the number of connections and any signs of overload, from the answer of `service/inspection.py`."""
     command = f"holdfast host exec {host} -- ss -tan sport = :{HTTPS_PORT}"
-    suspects = [
-        Suspect(Strength.WEAK, f"the client {client} holds {count} connections to the edge of {host}", (), command)
-        for client, count in answer["top_client"]
-        if count >= MANY_CONNECTIONS
-    ]
+    suspects = []
+    for client, count in answer["top_client"]:
+        if count >= MANY_CONNECTIONS:
+            summary = f"the client {client} holds {count} connections to the edge of {host}"
+            suspects.append(Suspect(Strength.WEAK, summary, next_command=command))
     if answer["queued"] >= LONG_QUEUE:
         summary = f"the edge of {host} does not keep up: {answer['queued']} connections wait to be accepted"
         suspects.append(Suspect(Strength.SATURATED, summary, next_command=command))
-    return Observation((f"{answer['connections']} open",) if answer["connections"] else (), tuple(suspects))
+    figures = (f"{answer['connections']} open",) if answer["connections"] else ()
+    return Observation(figures, tuple(suspects))

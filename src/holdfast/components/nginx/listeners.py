@@ -34,7 +34,9 @@ class Listeners:
 
 def site_listeners(options: NginxOptions) -> Listeners:
     """Return the listeners of the server block that serves all sites."""
-    http_listeners = (str(HTTP_PORT), *((f"{PROXY_HTTP_PORT} proxy_protocol",) if options.proxy_protocol else ()))
+    http_listeners = [str(HTTP_PORT)]
+    if options.proxy_protocol:
+        http_listeners.append(f"{PROXY_HTTP_PORT} proxy_protocol")
     ports = tuple(f"{listener} {_SOCKET_OPTIONS}" for listener in (*_tls_listeners(options), *http_listeners))
     return Listeners(ports, f"{FOLDER}/ipv6-sites.conf")
 
@@ -45,7 +47,9 @@ def unknown_name_listeners(options: NginxOptions) -> Listeners:
 
 
 def _tls_listeners(options: NginxOptions) -> tuple[str, ...]:
-    return (f"{HTTPS_PORT} ssl", *((f"{PROXY_HTTPS_PORT} ssl proxy_protocol",) if options.proxy_protocol else ()))
+    if options.proxy_protocol:
+        return (f"{HTTPS_PORT} ssl", f"{PROXY_HTTPS_PORT} ssl proxy_protocol")
+    return (f"{HTTPS_PORT} ssl",)
 
 
 def public_ports(options: NginxOptions) -> tuple[int, ...]:
@@ -56,7 +60,7 @@ def public_ports(options: NginxOptions) -> tuple[int, ...]:
 def admissions(options: NginxOptions) -> tuple[Admission, ...]:
     """Return the firewall rules that open the ports of the PROXY protocol to the trusted proxies.
 
-    These are separate ports, because a port that expects that protocol accepts no ordinary connections.
+    The PROXY protocol needs its own ports, because a port that expects it rejects ordinary connections.
     """
     ports = (PROXY_HTTPS_PORT, PROXY_HTTP_PORT) if options.proxy_protocol else ()
     return tuple(Admission(port, options.trusted_proxies, "load balancers: PROXY protocol") for port in ports)

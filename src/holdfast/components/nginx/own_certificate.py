@@ -24,8 +24,10 @@ def check_user_files(
 
     ``texts`` maps each option that names a file to that file's contents.
     """
-    announce, dns = NginxOptions.of(layer).announce, NginxOptions.of(layer).acme_dns
-    key_formats = {"acme_dns.key": key_files.TSIG if dns and dns.server else key_files.ANY}
+    options = NginxOptions.of(layer)
+    announce, acme_dns = options.announce, options.acme_dns
+    # Updating a DNS server takes a TSIG key, and a provider's API takes a token. A custom command may use any format.
+    key_formats = {"acme_dns.key": key_files.TSIG if acme_dns and acme_dns.server else key_files.ANY}
     if announce and announce.dns:
         key_formats["announce.key"] = key_files.TSIG
     elif announce:

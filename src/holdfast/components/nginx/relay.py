@@ -1,4 +1,4 @@
-"""With two sites, the edge of the standby site passes requests on to the edge of the site in charge."""
+"""The relay between two sites: the standby site's edge forwards requests to the site in charge (the active one)."""
 
 from dataclasses import dataclass, replace
 
@@ -7,7 +7,7 @@ from holdfast.model.site_state import IN_CHARGE, STANDBY
 from holdfast.model.terms import RelayTerms
 
 PORT = 7943
-# The purpose of the certificates with which the edges of the two sites authenticate each other.
+# The name of the CA and of the certificates with which the edges of the two sites authenticate each other.
 PURPOSE = RelayTerms.kind
 
 

@@ -20,6 +20,9 @@ from holdfast.model.spec import EdgeOptions, Layer, Problem, Spec
 BALANCER_FAILOVER_S = 15.0
 # Top-level domains that exist in private networks only.
 _PRIVATE_DOMAINS = {"corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localhost", "test"}
+# Shell commands that do nothing.
+_PLACEHOLDER_COMMANDS = ("true", "false", ":", "exit 0", "exit 1")
+# The ports that expect the PROXY protocol.
 PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
 
 
@@ -90,7 +93,7 @@ class NginxOptions(EdgeOptions):
 
     @property
     def http_proxies(self) -> tuple[str, ...]:
-        """The proxies whose headers are trusted. TCP proxies are left out: they forward a visitor's headers."""
+        """The proxies whose headers are trusted. TCP proxies are not, because they pass on forged headers too."""
         return () if self.proxy_protocol else self.trusted_proxies
 
 
@@ -148,18 +151,18 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         message = "`dry_run` or `is_here` is the same as `command`: every host that runs it takes over the traffic"
         yield Finding(message, f"layers.{layer.name}.announce", "use read-only commands for those two")
     for option in ("announce.command", "announce.is_here"):
-        if scripts[option] in ("true", "false", ":", "exit 0", "exit 1"):
+        if scripts[option] in _PLACEHOLDER_COMMANDS:
             message = "this command never asks the provider, so traffic stays with a dead host"
             yield Finding(message, f"layers.{layer.name}.{option}", "docs/how-to/announce.md has working commands")
 
 
 def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
-    """Yield (option, harm, remedy) where visitors lack trusted encryption, or can forge their address."""
+    """Yield (option, message, remedy) for options that weaken HTTPS, or let visitors forge their address."""
     options = NginxOptions.of(layer)
     if options.plain_http == "serve" and not options.http_proxies:
         yield "plain_http", "the site also answers without encryption, logins included", "remove this option"
     for network in map(ip_network, options.trusted_proxies):
-        # Even the largest networks of CDNs are smaller than a /8.
+        # A public network of /8 or larger cannot be a proxy's: even the largest CDN networks are smaller.
         if network.prefixlen <= 8 and not network.is_private:
             yield "trusted_proxies", f"anybody in {network} can forge a visitor's address", "name only your balancer"
     uses_lets_encrypt = options.acme and not options.acme_server
@@ -180,7 +183,7 @@ def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str,
 
 
 def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
-    """Yield (option, harm, remedy) for limits that ordinary visitors would hit."""
+    """Yield (option, message, remedy) for limits that ordinary visitors would hit."""
     if options.requests_per_minute.get("/", 60) < 60:
         message = "the limit for / counts every image and script: ordinary visitors get a 429"
         yield "requests_per_minute", message, "limit only paths such as /login"
@@ -193,7 +196,7 @@ def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage that a loss of members causes.
+    """Return the outage that the loss of edge hosts causes.
 
     The time that the floating address needs to move is not included: the component that moves it reports that.
     """

@@ -48,7 +48,7 @@ def _format_hint(texts: Mapping[str, str]) -> str:
 
 
 def _check_key(chain: list[x509.Certificate], key_pem: str) -> tuple[str, str, str] | None:
-    """Return (option, message, hint) if the key is weak, unreadable, or not that of the chain's first certificate."""
+    """Return (option, message, hint) if the key is weak, is unreadable, or does not match ``chain[0]``."""
     public_key = chain[0].public_key()
     if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size < RSA_BITS_MIN:
         message = f"the certificate's key has {public_key.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
@@ -73,20 +73,22 @@ def _public_key_der(certificate_or_key: x509.Certificate | PrivateKeyTypes) -> b
 
 
 def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) -> Iterator[Finding]:
-    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    if now > end:
-        message = f"the certificate expired on {end:%Y-%m-%d}: browsers refuse the site"
-    elif now < begin:
-        message = f"the certificate becomes valid at {begin:%Y-%m-%d %H:%M} UTC: until then browsers refuse the site"
-    elif end - now < EXPIRY_WARNING:
-        message = f"the certificate expires on {end:%Y-%m-%d}: from then on browsers refuse the site"
+    valid_from, valid_until = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    if now > valid_until:
+        message = f"the certificate expired on {valid_until:%Y-%m-%d}: browsers refuse the site"
+    elif now < valid_from:
+        message = (
+            f"the certificate becomes valid at {valid_from:%Y-%m-%d %H:%M} UTC: until then browsers refuse the site"
+        )
+    elif valid_until - now < EXPIRY_WARNING:
+        message = f"the certificate expires on {valid_until:%Y-%m-%d}: from then on browsers refuse the site"
     else:
         return
     yield Finding(message, f"layers.{layer.name}.certificate", "replace the file, and run holdfast apply")
 
 
 def _check_issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
-    # A load balancer may present its own certificate to visitors.
+    # A self-signed certificate is acceptable behind a load balancer, which may show visitors a different one.
     if certificate.issuer == certificate.subject and not EdgeOptions.of(layer).is_behind_balancer:
         message = "the certificate is self-signed: browsers refuse the site"
         yield Finding(message, f"layers.{layer.name}.certificate", "get one from a CA, or use `acme` instead")
