@@ -66,7 +66,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         (restarts, "reboot_reason", str),
         (restarts, "restart_outdated", str),
         (patch_steps, "_sshd_objections", lambda _: []),
-        (patch_steps, "STEADY_S", 0.0),
+        (patch_steps, "RECHECK_DELAY_S", 0.0),
     ):
         monkeypatch.setattr(module, name, value)
     return made

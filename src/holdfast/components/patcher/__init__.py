@@ -1,4 +1,4 @@
-"""Update packages one host at a time. The same program serves `holdfast host patch` and the schedule."""
+"""Update packages one host at a time. One program does both `holdfast host patch` and scheduled patching."""
 
 from holdfast.components.patcher.build import build, build_host_settings, check, declare
 from holdfast.components.patcher.probes import probes

@@ -15,7 +15,7 @@ from holdfast.model.terms import DcsTerms
 from holdfast.model.updates import PROGRAM
 
 PORT = 7907
-# The purpose of the certificates with which the patchers of different hosts authenticate each other.
+# The name of the CA and of the certificates with which the patchers of different hosts authenticate each other.
 PURPOSE = "patch"
 SETTINGS_FOLDER, STATE_FOLDER, UNIT_FOLDER = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 USER = "holdfast-patch"
@@ -25,8 +25,8 @@ SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.servi
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare the port for queries between hosts, and the need for a dcs if patching is scheduled.
 
-    The dcs holds the lock by which hosts take turns. The firewall need not admit this host to the dcs, because the
-    hosts that run the dcs take and release the lock on behalf of the others.
+    The dcs (distributed configuration store) holds the lock that lets only one host patch at a time. This host needs
+    no network access to the dcs, because the hosts that run it take and release the lock on behalf of the others.
     """
     needs = (Need("dcs", starts_first=False, connects=False),) if spec.patch_every else ()
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
@@ -75,7 +75,10 @@ def _build_units(context: Context) -> Iterator[Part]:
 
 
 def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return the program's settings and probes for this host; `service/state.py` documents the fields."""
+    """Return the files with the program's settings and probes. ``neighbours`` are the components on this host.
+
+    `PatcherSettings` in `service/state.py` documents the settings.
+    """
     dcs = context.bindings_of(DcsTerms)
     settings = {
         "host": context.host.name,
@@ -109,15 +112,17 @@ def _build_release_check(context: Context, neighbours: tuple[Neighbour, ...]) ->
 
 
 def _member_record(neighbour: Neighbour) -> dict[str, Any]:
-    task, drain = neighbour.switchover, neighbour.drain_host
-    record = {
+    """Return a `LocalMember` (`service/state.py`) as JSON data, without its empty fields."""
+    record: dict[str, Any] = {
         "name": neighbour.member.component,
         "vital": neighbour.vital,
         "application": neighbour.application,
         "services": neighbour.services,
         "roles": neighbour.roles,
         "standby_roles": neighbour.standby_roles,
-        "switchover": task and {"argv": task.argv, "what": task.description, "timeout_s": task.timeout_s},
-        "drain": drain and {"out": drain.drain_argv, "back": drain.undrain_argv, "settle_s": drain.settle_s},
     }
+    if task := neighbour.switchover:
+        record["switchover"] = {"argv": task.argv, "what": task.description, "timeout_s": task.timeout_s}
+    if drain := neighbour.drain_host:
+        record["drain"] = {"out": drain.drain_argv, "back": drain.undrain_argv, "settle_s": drain.settle_s}
     return {key: field_value for key, field_value in record.items() if field_value}

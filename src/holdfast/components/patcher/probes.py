@@ -8,6 +8,7 @@ from holdfast.model.probes import Probe, host_state
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the host's time and the patcher's state files."""
+    # These files hold the pending updates, the progress of the current patching, and the result of the last one.
     documents = {name: f"{STATE_FOLDER}/{name}.json" for name in ("open", "turn", "result")}
     collector = host_state(documents=documents, listings={"folder": STATE_FOLDER})
     return (Probe("updates", collector, read_patching, units=(SERVICE,)),)

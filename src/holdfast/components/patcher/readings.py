@@ -21,19 +21,19 @@ def read_patching(answer: Answer) -> Reading:
 
     - ``folder``: the listing of the state folder.
     - ``open``: the pending updates; see `OpenUpdates` in `service/pending.py`. Its key ``holes`` has the known
-      vulnerabilities.
-    - ``turn``: this host's current or last turn at patching; see `Turn` in `model/updates.py`.
+      vulnerabilities by source package, and ``since_s`` has the time when each security update was first seen.
+    - ``turn``: the progress of this host's current or last patching; see `Turn` in `model/updates.py`.
     - ``result``: how the last patch request ended; see `Outcome` in `service/state.py`.
     - ``now``: the host's time.
     """
     if not answer.get("folder"):
         reason = f"cannot tell which updates are pending: {answer.get('error', 'the patcher is not installed')}"
         return Reading(State.UNKNOWN, reason=reason, remedy="holdfast apply")
-    open_updates, result, now_s = answer["open"], answer["result"], int(answer["now"])
+    pending_updates, result, now_s = answer["open"], answer["result"], int(answer["now"])
     phase = answer["turn"].get("phase", "done")
     metrics = {"being patched": int(phase not in ("done", "failed"))}
-    if open_updates:
-        metrics |= _update_metrics(open_updates, now_s)
+    if pending_updates:
+        metrics |= _update_metrics(pending_updates, now_s)
     facts = {name: str(value) for name, value in metrics.items()}
     failure = result.get("failure", "").partition("\n")[0]
     if phase == "failed":
@@ -44,36 +44,37 @@ def read_patching(answer: Answer) -> Reading:
             State.OK, facts=facts, warnings={Code.PATCH_IN_PROGRESS: f"this host is being patched ({phase})"}
         )
     missed_message = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
-    update_warnings = _update_warnings(open_updates, now_s) if open_updates else ()
+    update_warnings = _update_warnings(pending_updates, now_s) if pending_updates else ()
     warnings = by_code([(Code.PATCH_MISSED, missed_message), *update_warnings])
-    reason = "" if open_updates else "it has not checked for updates yet"
+    reason = "" if pending_updates else "it has not checked for updates yet"
     return Reading(State.OK, reason=reason, facts=facts, warnings=warnings)
 
 
-def _update_metrics(open_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
-    metrics = {"security updates": len(open_updates["since_s"])}
-    metrics["days unpatched"] = _days_unpatched(open_updates, now_s)
+def _update_metrics(pending_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
+    metrics = {"security updates": len(pending_updates["since_s"])}
+    metrics["days unpatched"] = _days_unpatched(pending_updates, now_s)
     for kind in _VULNERABILITY_KINDS:
-        metrics[f"{kind} vulnerabilities"] = sum(len(details[kind]) for details in open_updates["holes"].values())
+        metrics[f"{kind} vulnerabilities"] = sum(len(details[kind]) for details in pending_updates["holes"].values())
     return metrics
 
 
-def _days_unpatched(open_updates: Mapping[str, Any], now_s: int) -> int:
-    return max(0, int(now_s - min(open_updates["since_s"].values(), default=now_s)) // DAY_S)
+def _days_unpatched(pending_updates: Mapping[str, Any], now_s: int) -> int:
+    oldest_update_s = min(pending_updates["since_s"].values(), default=now_s)
+    return max(0, int(now_s - oldest_update_s) // DAY_S)
 
 
-def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[CodedWarning]:
-    if (days := int(now_s - open_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
+def _update_warnings(pending_updates: Mapping[str, Any], now_s: int) -> Iterator[CodedWarning]:
+    if (days := int(now_s - pending_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
         yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast host patch --check says why"
-    elif fetch_problem := open_updates.get("unknown"):
+    elif fetch_problem := pending_updates.get("unknown"):
         yield Code.PACKAGE_LISTS_STALE, f"{fetch_problem}: apt-get update on that host says why"
-    if open_updates["since_s"]:
-        days = _days_unpatched(open_updates, now_s)
+    if pending_updates["since_s"]:
+        days = _days_unpatched(pending_updates, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
-        summary = f"security updates pending for {age}: {_abbreviate_names(sorted(open_updates['since_s']))}"
+        summary = f"security updates pending for {age}: {_abbreviate_names(sorted(pending_updates['since_s']))}"
         yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast host patch installs them)"
     for kind, (code, description) in _VULNERABILITY_KINDS.items():
-        affected_sources = {source: details for source, details in open_updates["holes"].items() if details[kind]}
+        affected_sources = {source: details for source, details in pending_updates["holes"].items() if details[kind]}
         if affected_sources:
             names = [f"{name} in {source}" for source, details in affected_sources.items() for name in details[kind]]
             as_of = min(details["as_of"] for details in affected_sources.values())

@@ -1,7 +1,20 @@
 """patch VERB: list and install this host's updates. Requests and answers are JSON.
 
-The operator's side calls the verbs `order`, `installed`, `holes`, `pending`, `begin` and `follow`. Timers call `look`
-and `schedule`. Other systemd units call `work`, `check-releases`, `answer` and `look-up`.
+Called from the operator's computer:
+    order           print the patch request that is being carried out
+    installed       print the installed packages and the running kernel
+    holes           store a list of known vulnerabilities
+    pending         print the pending updates
+    begin           start patching
+    follow OFFSET   print the patch log, and then the result
+
+Called by systemd:
+    look            record the pending updates for `holdfast status`
+    schedule        start a scheduled patching
+    work            carry out the saved patch request
+    check-releases  keep an application stopped if its release is outdated
+    answer          accept another host's query, without privileges, and forward it to `look-up`
+    look-up         answer a forwarded query, as root
 """
 
 import json
@@ -44,7 +57,7 @@ class Selection(NamedTuple):
 
     - ``names``: list the updates of these packages instead.
     - ``all_updates``: list all updates.
-    - ``is_rollback``: list no updates, and return only this host's last turn at patching, which a rollback undoes.
+    - ``is_rollback``: list no updates, but only this host's last patching, which a rollback would undo.
     """
 
     names: Sequence[str] = ()
@@ -122,17 +135,14 @@ def main(verb: str = "", offset: str = "0") -> None:
     verbs: dict[str, Callable[[], object]] = {
         "order": lambda: _print_json(load_state(SavedRequest, "order") or {}),
         "installed": lambda: _print_json({"packages": apt.list_installed(), "kernel": os.uname().release}),
-        # Store the known vulnerabilities, which are uploaded from the operator's computer.
         "holes": lambda: save_state("holes", json.load(sys.stdin)),
         "pending": lambda: _print_json(_find_pending(records.parse(Selection, sys.stdin.read()))),
         "begin": lambda: begin(records.parse(PatchOrder, sys.stdin.read())),
         "follow": lambda: follow(int(offset)),
-        # Record the pending updates for `holdfast status`.
         "look": lambda: _find_pending(Selection()),
         "schedule": _begin_scheduled,
         "work": _run_saved_request,
         "check-releases": lambda: check_releases(_read_settings()),
-        # "answer" accepts another host's query without privileges, and forwards it to "look-up", which runs as root.
         "answer": lambda: queries.serve(_read_settings()),
         "look-up": lambda: queries.answer_forwarded(_read_settings(), socket.socket(fileno=0)),
     }

@@ -33,7 +33,7 @@ INSTALL_ARGV = (
     *("apt-get", "install", "--quiet", "--yes", "--no-install-recommends"),
     *("-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}", "-o", "APT::Cmd::Pattern-Only=true"),
     *("-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"),
-    # A hung installation is ended by killing apt's process group. With its own terminal, dpkg would leave that group.
+    # Keep dpkg in apt's process group, which is killed if the installation hangs. A pseudo-terminal would detach it.
     *("-o", "Dpkg::Use-Pty=0"),
 )
 BOOT = Path("/boot")
@@ -64,7 +64,7 @@ def fetch_lists() -> tuple[str, ...]:
     Raises HostError if a Debian mirror is unreachable: stale lists would look like "no updates".
     """
     with flush_afterwards("fetching") as was_interrupted:
-        # A power cut may leave empty lists, and apt does not refetch them while their index matches the mirror's.
+        # A power cut may leave empty lists. Delete them, or apt would keep them until the mirror's index changes.
         if was_interrupted:
             for path in APT_LISTS.glob("*_*"):
                 files.discard(path)
@@ -75,7 +75,8 @@ def fetch_lists() -> tuple[str, ...]:
                 break
         list_debian_argv = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
         debian_sources = () if result.ok else commands.output(list_debian_argv, COMMAND_TIMEOUT_S).split()
-        if not (skipped_sources := failed_third_party_sources(result.stdout, debian_sources)):
+        skipped_sources = failed_third_party_sources(result.stdout, debian_sources)
+        if not skipped_sources:
             result.stdout_or_raise()
         return skipped_sources
 
@@ -102,7 +103,8 @@ def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
     text = commands.output(("apt-get", "--simulate", "dist-upgrade", "--fix-broken", *options), COMMAND_TIMEOUT_S)
     held_match = re.search(r"kept back:\n((?: .*\n)+)", text)
     upgrades = tuple(update for update in read_updates(text.splitlines()) if update.old and update.new)
-    return upgrades, tuple(held_match[1].split()) if held_match else ()
+    held_names = tuple(held_match[1].split()) if held_match else ()
+    return upgrades, held_names
 
 
 def resolve_changes(versions: Sequence[str]) -> tuple[Update, ...]:
@@ -179,7 +181,8 @@ def old_kernels(packages: Sequence[str], running_release: str) -> list[str]:
     other_kernels = [
         package for package in packages if (match := _KERNEL.fullmatch(package)) and match[1] != running_release
     ]
-    return sorted(other_kernels, key=lambda name: list(map(int, re.findall(r"\d+", name))))[:-1]
+    oldest_first = sorted(other_kernels, key=lambda name: [int(number) for number in re.findall(r"\d+", name)])
+    return oldest_first[:-1]
 
 
 def _rollback_package_path(update: Update) -> Path:
@@ -212,7 +215,7 @@ def prune_rollback_packages(updates: Sequence[Update]) -> None:
 def recover_dpkg() -> None:
     """Make dpkg apply the status changes left by an interrupted run; until then apt refuses to work.
 
-    With empty input, ``--set-selections`` does nothing else. In particular, it runs no package script.
+    ``dpkg --set-selections`` with empty input has this effect and no other. In particular, it runs no package script.
     """
     commands.run(("dpkg", "--set-selections"), COMMAND_TIMEOUT_S)
 
@@ -227,6 +230,7 @@ def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: flo
     if is_rollback:
         installed_names = {package.name for package in list_installed()}
         former_packages = [str(_rollback_package_path(update)) for update in updates if update.old]
+        # A trailing "-" makes `apt-get install` remove the package.
         removals = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
         arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former_packages, *removals)
     else:

@@ -26,7 +26,7 @@ from holdfast.model.updates import Turn
 )
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
-    """The health of a member. Fields that are not listed here come from its `Reading`.
+    """The health of a member (one component on one host). Unlisted fields come from its `Reading`.
 
     - ``vital``: whether customers depend on the member.
     - ``is_leader``: whether it leads its component.
@@ -121,9 +121,11 @@ def objections_to_begin(
 ) -> list[str]:
     """Return objections to beginning a turn: vital members must be healthy, and no other change may be in progress.
 
-    An application that is unhealthy on another host is an objection in two cases only. Either this host is the last
-    one that serves the application, or the application became unhealthy after the other host installed one of
-    ``versions`` (the package versions that this host is about to install).
+    ``versions`` are the package versions that this host is about to install. An application that is unhealthy on
+    another host is an objection in only two cases:
+
+    - this host is the last one that serves the application;
+    - the application became unhealthy after the other host installed one of ``versions``.
     """
     return [
         *_unavailable_host_objections(health),
@@ -145,8 +147,8 @@ def objections_to_leave(health: ClusterHealth, ignored_apps: Collection[str] = (
     This host's own bad health is no objection. But the host must stay in service if it runs a vital component that
     has failed on another host.
     """
-    # A local member in an unknown state may be the last one that works.
     local_members = [member for member in health.members if member.host == health.host and member.vital]
+    # A local member in an unknown state counts as serving, because it may be the last one that works.
     local_components = {
         member.component for member in local_members if member.is_serving or member.state == State.UNKNOWN
     }
@@ -211,7 +213,7 @@ def missing_standbys(health: ClusterHealth, required_counts: Mapping[str, int]) 
 def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
     """Report the local jobs that a restart would interrupt.
 
-    ``waited_s`` is how long the caller has already waited. A job whose timeout is no longer than that is left out.
+    ``waited_s`` is how long the caller has already waited. Jobs whose timeout has passed by then are left out.
     """
     local_members = (member for member in health.members if member.host == health.host)
     return [
@@ -227,7 +229,7 @@ def list_excused_members(
 ) -> tuple[str, ...]:
     """Return the members and units whose health the new turn ignores (`Turn.ignored_members`).
 
-    These are the ones whose bad health is not caused by this host's updates, and the members of ``ignored_apps``.
+    The turn ignores problems that this host's updates have not caused, and all members of ``ignored_apps``.
     """
 
     def is_unrelated_to_updates(member: MemberHealth) -> bool:
@@ -238,7 +240,8 @@ def list_excused_members(
         if member.application:
             must_recover = is_rollback and is_local and member.name not in last_turn.ignored_members
             return not member.is_serving and not must_recover
-        return not (is_local and member.vital and member.state in (State.DOWN, State.UNKNOWN))
+        must_recover = is_local and member.vital and member.state in (State.DOWN, State.UNKNOWN)
+        return not must_recover
 
     return (
         *(last_turn.ignored_members if last_turn.unfinished else ()),
@@ -250,7 +253,7 @@ def list_excused_members(
 def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
     """Return a host's members with their ``suspect_versions`` filled in.
 
-    The harm of an update may not show until its turn has ended. So if an application has become unhealthy since the
+    An update may cause problems only after its turn has ended. So if an application has become unhealthy since the
     host's last turn, the versions that were installed in that turn are suspect.
     """
     versions = () if last_turn.is_rollback else tuple(update.apt_argument for update in last_turn.updates)

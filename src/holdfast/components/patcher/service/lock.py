@@ -1,7 +1,7 @@
 """The lock that limits scheduled patching to one host at a time.
 
-The lock is a key in the dcs, and its value is the holder's name. It has no lease: a lease would expire while the
-holder hangs in a reboot, and the next host would begin.
+The lock is a key in the dcs (distributed configuration store), and its value is the holder's name. It has no lease:
+a lease would expire if the holder hung during a reboot, and the next host would then begin patching.
 
 Only the hosts that run the dcs access the lock, and they do so on behalf of the other hosts. The other hosts get no
 access of their own, because write access to the dcs would allow a takeover of the databases.

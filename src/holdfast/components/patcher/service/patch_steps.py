@@ -1,5 +1,6 @@
-"""One host's turn at patching: prepare, leave service, install, restart or reboot, return to service.
+"""Patch one host: prepare, leave service, install, restart or reboot, and return to service.
 
+Hosts are patched one at a time, and one host's pass through these steps is called its *turn*.
 Each phase is recorded before it begins and is safe to repeat, so the turn resumes after a reboot or a power cut.
 """
 
@@ -21,7 +22,7 @@ from holdfast.model.updates import PatchOrder, Phase, Turn, Update
 
 from . import apt, gate, queries, restarts
 from .gate import ClusterHealth
-from .pending import find_pending, record_open_updates
+from .pending import find_pending, record_pending_updates
 from .state import (
     CLAIM_FILE,
     COMMAND_TIMEOUT_S,
@@ -35,17 +36,17 @@ from .state import (
     save_state,
 )
 
-PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
+HEALTH_POLL_INTERVAL_S, LOCK_POLL_INTERVAL_S = 2.0, 5.0
 # After the host has returned to service, its health is checked a second time after this delay. A service that starts
 # and then crashes is healthy for a moment.
-STEADY_S = 5.0
+RECHECK_DELAY_S = 5.0
 # How long an unhealthy application gets to recover before a turn begins. A problem that still exists after this time
 # is ignored for the whole turn, so the wait must outlast brief problems.
-RECOVERY_S = 20.0
+APP_RECOVERY_WAIT_S = 20.0
 # The interval of progress reports while a member catches up.
 REPORT_INTERVAL_S = 30.0
 # A scheduled turn must begin within this time of its request. After that, the maintenance window is over.
-WINDOW_S = 4 * 3600.0
+MAINTENANCE_WINDOW_S = 4 * 3600.0
 # How long to wait for a service to stop. This limit is only a last resort: systemd enforces each service's own stop
 # timeout, which for workers may be hours.
 STOP_TIMEOUT_S = 86400.0
@@ -61,7 +62,7 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     try:
         _carry_out(settings, saved_request)
     except Exception as error:
-        # After any error the host must return to service.
+        # Catch every error, because the cleanup below must return the host to service.
         traceback.print_exc()
         failure = str(error) if isinstance(error, HostError) else repr(error)
     turn = last_turn()
@@ -74,7 +75,7 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     if settings.dcs_endpoints and not turn.unfinished:
         _release_lock(settings, request)
     with suppress(HostError):
-        record_open_updates()
+        record_pending_updates()
     remedy = REMEDY_AFTER_CHANGES if turn.unfinished else REMEDY_WITHOUT_CHANGES
     save_state("result", Outcome(failure, remedy, request.scheduled))
     remove_state("order")
@@ -128,8 +129,8 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
         apt.prepare(updates)
     if request.scheduled:
         _acquire_lock(settings, saved_request.requested_at)
-    # The claim file tells other hosts that this one is being patched. It is created before they are queried. So if
-    # two hosts begin at once, at least one sees the other.
+    # The claim file tells other hosts that this host is being patched. Create it before querying them: if two hosts
+    # begin at once, at least one of them then sees the other's claim.
     CLAIM_FILE.touch()
     versions = {update.apt_argument for update in updates}
 
@@ -140,7 +141,7 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
 
     cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
     if cluster_health.unhealthy_applications and not continues_previous_turn:
-        time.sleep(RECOVERY_S)
+        time.sleep(APP_RECOVERY_WAIT_S)
         cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
     if request.scheduled and (rolled_back := cluster_health.rejected_versions & versions):
         raise HostError(
@@ -185,8 +186,8 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
     """Wait for the dcs lock. Raises HostError if the holder's turn has failed, or the maintenance window is over."""
     logged_reason = ""
     # The window is measured in wall-clock time, because the host may have been off since the request.
-    for _ in polls(FOREVER, LOCK_PAUSE_S):
-        if time.time() >= requested_at + WINDOW_S:
+    for _ in polls(FOREVER, LOCK_POLL_INTERVAL_S):
+        if time.time() >= requested_at + MAINTENANCE_WINDOW_S:
             break
         try:
             holder = queries.query_dcs(settings, "lock")["holder"]
@@ -201,12 +202,14 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
         if reason != logged_reason:
             log_progress(f"waiting: {reason}")
             logged_reason = reason
-    raise HostError(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
+    raise HostError(
+        f"its turn did not come within {MAINTENANCE_WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}"
+    )
 
 
 def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
     """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request releases it."""
-    for _ in polls(request.timeout_s, LOCK_PAUSE_S):
+    for _ in polls(request.timeout_s, LOCK_POLL_INTERVAL_S):
         with suppress(HostError):
             queries.query_dcs(settings, "unlock")
             return
@@ -259,8 +262,10 @@ def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(settings.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
-    reason = "the update needed a reboot too" if turn.is_rollback and turn.rebooted else ""
-    reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
+    if turn.is_rollback and turn.rebooted:
+        reason = "the update needed a reboot too"
+    else:
+        reason = restarts.reboot_reason() or restarts.restart_outdated()
     turn = _enter_phase(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
     if reason:
         log_progress(f"rebooting: {reason}")
@@ -283,14 +288,15 @@ def _return_to_service(settings: PatcherSettings, request: PatchOrder, turn: Tur
     """Return the host to service, and wait until it is healthy. Raises HostError with the last journal lines."""
 
     def objections(cluster_health: ClusterHealth) -> list[str]:
-        required_services = [
-            name
-            for member in settings.members
-            if f"{member.name}@{settings.host}" not in turn.ignored_members
-            and member.application not in turn.unhealthy_applications
-            for name in member.services
-            if f"{member.name}@{settings.host} {name}" not in turn.ignored_members
-        ]
+        required_services = []
+        for member in settings.members:
+            member_name = f"{member.name}@{settings.host}"
+            if member_name in turn.ignored_members or member.application in turn.unhealthy_applications:
+                continue
+            # `ignored_members` lists a single ignored service as "MEMBER SERVICE".
+            required_services += [
+                service for service in member.services if f"{member_name} {service}" not in turn.ignored_members
+            ]
         return [
             *(f"{name} is not running" for name in _inactive_services(required_services)),
             *_sshd_objections(settings),
@@ -301,7 +307,7 @@ def _return_to_service(settings: PatcherSettings, request: PatchOrder, turn: Tur
     _start_members(settings)
     try:
         _wait_for_gate(settings, request.timeout_s, objections)
-        time.sleep(STEADY_S)
+        time.sleep(RECHECK_DELAY_S)
         _wait_for_gate(settings, request.timeout_s, objections)
     except HostError as error:
         units = [f"--unit={name}" for name in _inactive_services(settings.services)]
@@ -323,7 +329,10 @@ def _sshd_objections(settings: PatcherSettings) -> list[str]:
 def _wait_for_gate(
     settings: PatcherSettings, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]
 ) -> ClusterHealth:
-    """Poll the cluster's health until no objection is left. Progress resets the timeout. Raises HostError."""
+    """Poll the cluster's health until ``objections`` returns none, and return that health. Raises HostError.
+
+    The timeout starts again whenever a recovering member makes progress.
+    """
     gate_clock, logged_reason, logged_at = GateClock(timeout_s, time.monotonic()), "", 0.0
 
     def poll() -> ClusterHealth | None:
@@ -342,4 +351,4 @@ def _wait_for_gate(
             log_progress(f"waiting: {logged_reason}{details}")
         return None
 
-    return wait_until("the cluster's health", poll, FOREVER, PAUSE_S)
+    return wait_until("the cluster's health", poll, FOREVER, HEALTH_POLL_INTERVAL_S)

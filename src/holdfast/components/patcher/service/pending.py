@@ -44,7 +44,7 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
     By default, the security updates are selected. ``names`` selects the updates of those packages instead, and
     ``everything`` selects all updates.
     """
-    # If the lists were never fetched, their age counts from the first attempt.
+    # Create the record before fetching, so that the lists get an age even if no fetch ever succeeds.
     save_state("open", _load_open_updates())
     try:
         skipped_sources = apt.fetch_lists()
@@ -55,10 +55,9 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
     if skipped_sources:
         fetch_problem = f"updates from {', '.join(skipped_sources)} are left out, as its lists could not be fetched"
     save_state("open", _load_open_updates()._replace(fetched_s=time.time(), fetch_problem=fetch_problem))
-    upgrades, held_names, security_names = record_open_updates()
-    selected_versions = [
-        update.apt_argument for update in upgrades if everything or update.name in (names or security_names)
-    ]
+    upgrades, held_names, security_names = record_pending_updates()
+    wanted_names = names or security_names
+    selected_versions = [update.apt_argument for update in upgrades if everything or update.name in wanted_names]
     return PendingUpdates(
         updates=apt.resolve_changes(selected_versions),
         held_packages=held_names,
@@ -69,7 +68,7 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
     )
 
 
-def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
+def record_pending_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
     """Save the `OpenUpdates` record for `holdfast status`.
 
     Return the available updates, the names of the packages that apt holds back, and the names of the packages that
@@ -79,9 +78,11 @@ def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]
     vulnerabilities = filter_unfixed(load_state(dict[str, Any], "holes") or {}, packages, os.uname().release)
     upgrades, held_names = apt.find_upgrades()
     # Include the updates of held packages, because a held package is still vulnerable.
-    all_upgrades = apt.find_upgrades("--ignore-hold")[0] if held_names else upgrades
-    # Some vulnerabilities are fixed only in a point release, so any update of a vulnerable package counts.
-    # A signed kernel has a source package of its own, such as linux-signed-amd64 for linux.
+    all_upgrades = upgrades
+    if held_names:
+        all_upgrades, _ = apt.find_upgrades("--ignore-hold")
+    # Some vulnerabilities are fixed only in a point release, so any update of a vulnerable package counts as a
+    # security update. The suffix "-signed" is cut off, because linux-signed-amd64 has the vulnerabilities of linux.
     vulnerable_names = {
         package.name for package in packages if package.source.partition("-signed")[0] in vulnerabilities
     }
@@ -104,9 +105,8 @@ def _find_superseded_security_updates() -> set[str]:
     archive = f"{platform.freedesktop_os_release()['VERSION_CODENAME']}-security"
     # apt fails if the security archive is not among its sources.
     with suppress(HostError):
-        return {
-            update.name for update in apt.find_upgrades("--target-release", archive)[0] if update.is_security_update
-        }
+        upgrades, _ = apt.find_upgrades("--target-release", archive)
+        return {update.name for update in upgrades if update.is_security_update}
     return set()
 
 

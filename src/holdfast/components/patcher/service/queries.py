@@ -30,7 +30,7 @@ from .state import CLAIM_FILE, SETTINGS_FOLDER, PatcherSettings, last_turn
 T = TypeVar("T")
 TLS = SETTINGS_FOLDER / "patch"
 ANSWERS_SOCKET = "/run/holdfast-patch-answers.sock"
-OPERATORS_LOCK = Path("/run/holdfast-apply.lock")
+APPLY_LOCK_FILE = Path("/run/holdfast-apply.lock")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 
@@ -56,7 +56,8 @@ def query_health(settings: PatcherSettings) -> ClusterHealth:
     ask = partial(query_host, PatchStatus, settings, query="health")
     other_statuses, errors = peers.query_peers((host for host in settings.addresses if host != settings.host), ask)
     answers = dict(other_statuses)
-    # Probes fork, which is unsafe while threads run. So this host is examined after the other queries have ended.
+    # Query this host last, when the threads for the other hosts have ended: probes fork, and that is unsafe while
+    # threads are running.
     try:
         answers[settings.host] = ask(settings.host)
     except HostError as error:
@@ -73,7 +74,7 @@ def query_health(settings: PatcherSettings) -> ClusterHealth:
 
 
 def query_dcs(settings: PatcherSettings, query: str) -> dict[str, str]:
-    """Query the hosts of the dcs, this one first, and return the first answer. Raises HostError."""
+    """Query the hosts that run the dcs, starting with this host, until one answers. Raises HostError."""
     reasons = []
     for host in sorted(settings.dcs_endpoints, key=lambda name: name != settings.host):
         try:
@@ -158,7 +159,7 @@ def _read_status(members: Sequence[MemberHealth] = ()) -> PatchStatus:
     return PatchStatus(
         is_patching=CLAIM_FILE.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
         has_failed=turn.phase is Phase.FAILED,
-        is_locked=OPERATORS_LOCK.exists() and bool(OPERATORS_LOCK.read_text()),
+        is_locked=APPLY_LOCK_FILE.exists() and bool(APPLY_LOCK_FILE.read_text()),
         rejected_versions=[update.apt_argument for update in turn.updates if turn.is_rollback],
         members=members,
     )

@@ -44,7 +44,8 @@ def _compare_releases(settings: PatcherSettings) -> bool:
     for member in (member for member in settings.members if member.name in live_releases):
         local_release = live_releases[member.name]
         peer_releases = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
-        # First assume that all peers are serving. Their health is queried only if this host would then be outvoted.
+        # This host is outvoted if more peers serve a later release than have its own. Querying their health is slow,
+        # so first check whether it would be outvoted if all peers were serving.
         if is_outvoted(local_release, peer_releases, serving_hosts=peer_releases.keys()):
             is_settled = False
             if is_outvoted(local_release, peer_releases, _find_serving_hosts(settings, member, list(peer_releases))):
@@ -69,10 +70,10 @@ def _find_serving_hosts(settings: PatcherSettings, member: LocalMember, hosts: l
 def _disable_release(member: LocalMember, release: LiveRelease) -> None:
     """Stop the application, and make its `current` link point to /dev/null.
 
-    The application then stays off even after a reboot, until the next apply repairs the link.
+    The application then stays off even after a reboot, until the next `holdfast apply` repairs the link.
     """
     with suppress(locks.LockBusyError), locks.hold_lock(APPLY_LOCK, 0):
-        # An apply may have changed the release meanwhile.
+        # `holdfast apply` may have changed the release meanwhile.
         if read_live_releases().get(member.name) == release:
             commands.output(("systemctl", "stop", *member.services), STOP_TIMEOUT_S)
             files.link(Path(release.link), "/dev/null")

@@ -8,7 +8,7 @@ from holdfast.host.ledger import read_ledger
 
 
 class LiveRelease(NamedTuple):
-    """The link that makes a release live, the release's folder, and when the link was set (Unix time)."""
+    """An application's active release: its `current` symlink, the link's target, and the link's mtime."""
 
     link: str
     folder: str
@@ -17,11 +17,14 @@ class LiveRelease(NamedTuple):
 
 def read_live_releases() -> dict[str, LiveRelease]:
     """Return this host's live releases by component, without those that `release_check.py` has disabled."""
-    return {
-        entry["member"].partition("@")[0]: LiveRelease(path, str(link.readlink()), link.lstat().st_mtime)
-        for path, entry in read_ledger()["files"].items()
-        if (link := Path(path)).match("/opt/holdfast/*/current") and link.is_symlink() and link.is_dir()
-    }
+    releases = {}
+    for path, entry in read_ledger()["files"].items():
+        link = Path(path)
+        # The link of a disabled release points to /dev/null, which is not a directory.
+        if link.match("/opt/holdfast/*/current") and link.is_symlink() and link.is_dir():
+            component = entry["member"].partition("@")[0]
+            releases[component] = LiveRelease(path, str(link.readlink()), link.lstat().st_mtime)
+    return releases
 
 
 def is_outvoted(

@@ -39,7 +39,7 @@ def reboot_reason() -> str:
     result = commands.systemctl("show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp")
     boot_time = result.stdout_or_raise()
     # Look for a kernel or initrd that has changed since the boot. Comparing kernel versions would miss new microcode,
-    # which changes only the initrd. And if a host is set to boot an older kernel, every patch would reboot it.
+    # which changes only the initrd. It would also reboot a host at every patch if it is set to boot an older kernel.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):
         if path.lstat().st_ctime > float(boot_time.strip().removeprefix("@")):
             return f"{path} is new"

@@ -14,8 +14,8 @@ from holdfast.model.updates import PatchOrder, Turn
 T = TypeVar("T")
 SETTINGS_FOLDER, STATE_FOLDER = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
 LOG_FILE = STATE_FOLDER / "log"
-# This file exists from just before a host's turn at patching until the turn ends. While it exists, operators and
-# other hosts do not begin a change.
+# Hosts are patched one at a time; the patching of one host is its *turn*. This file exists from just before this
+# host's turn until the turn ends. While it exists, operators and other hosts do not begin a change.
 CLAIM_FILE = Path("/run/holdfast-patch/turn")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 # The timeout for a command that neither downloads nor installs anything.
@@ -130,7 +130,8 @@ def flush_afterwards(name: str) -> Iterator[bool]:
     means that a power cut interrupted the previous attempt. Yields True if there is such a marker.
     """
     boot_id = BOOT_ID.read_text()
-    was_interrupted = (load_state(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
+    marker = load_state(dict[str, str], name) or {}
+    was_interrupted = "boot" in marker and marker["boot"] != boot_id
     if not was_interrupted:
         save_state(name, {"boot": boot_id})
     try:
