@@ -1,4 +1,4 @@
-"""Offer WAL archiving to the databases on a member's host, and build the member's files and units.
+"""Build pgBackRest's files and units for one host, and offer WAL archiving to the databases on that host.
 
 A host *serves* a repository if it makes that repository's backups. The repository may be on the host or off-site.
 """
@@ -36,6 +36,7 @@ from holdfast.model.tls_files import tls_files
 PORT = 8432
 SERVER_UNIT = "pgbackrest-server.service"
 UPKEEP_UNIT, UPKEEP_TIMER = "pgbackrest-upkeep.service", "pgbackrest-upkeep.timer"
+# These units resend the WAL that a repository has missed.
 REFILL_UNIT, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
 REPOSITORY = "/var/lib/pgbackrest"
 CONFIG_FOLDER = "/etc/pgbackrest"
@@ -48,7 +49,7 @@ PROGRAM = f"{LIBRARY}/pgbackrest-tool"
 # The file with each database's settings for restoring a copy beside production.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
 RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
-KEY_SECRET = "backup/key"  # noqa: S105 (its name)
+KEY_SECRET = "backup/key"  # noqa: S105 (the secret's name, not its value)
 # The folder that records, for each repository, which WAL it has received and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
 # The generated settings for reading another site's backups contain keys, so they are kept in /run.
@@ -59,8 +60,8 @@ MISSED_FOLDER = f"{SPOOL}/missed"
 UPKEEP_STATE = f"{SPOOL}/note.json"
 # The results of uploading the cluster's state to each repository.
 UPLOAD_RESULTS = f"{SPOOL}/state.json"
-# WAL that no repository accepts may fill a leader's disk up to this level. Above this level, such WAL is dropped.
-FULL_PERCENT = 85
+# If no repository accepts WAL, the leader keeps it until its disk is this full, and then drops it.
+WAL_DROP_PERCENT = 85
 # The results of the last restore tests on this host.
 RESTORE_TEST_RESULTS = f"{SPOOL}/proofs.json"
 
@@ -70,8 +71,8 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     offer = Offer(ArchiveTerms(push=f"{PUSH_SCRIPT} %p", fetch=f"{FETCH_SCRIPT} %f %p", restore=PROGRAM), PORT)
     return Declaration(
         offers=(offer,) if host.name in wal_database_hosts(spec) else (),
-        # A member needs the databases' settings, but opens no network connection to a database. It reaches a database
-        # on another host through the pgBackRest server of that host.
+        # pgBackRest needs the databases' settings, but opens no network connection to a database. It reaches a
+        # database on another host through the pgBackRest server of that host.
         needs=(Need("wal", starts_first=False, optional=True, connects=False),),
         peers=(Peer(PORT, "backups and log"),),
         identities=("archive",) if wal_database_hosts(spec) else (),
@@ -121,7 +122,7 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
                 folder=CONFIG_FOLDER,
                 spool=SPOOL,
                 missed=MISSED_FOLDER,
-                full=FULL_PERCENT,
+                full=WAL_DROP_PERCENT,
                 refill=REFILL_UNIT,
             )
             yield File(path, text, mode=0o755)
@@ -178,8 +179,8 @@ def _build_config_file(
 
     ``spool`` is the folder in which asynchronous archiving keeps its state; "" if the file is not used for archiving.
     """
-    # pgBackRest numbers the servers of a database, and treats the first as the local one.
-    servers = {
+    # pgBackRest numbers the servers of a database, and treats the first as local. So this host is sorted first.
+    servers_by_stanza = {
         name: sorted(
             (database for database in databases if database.server.component == name),
             key=lambda database: (database.host != context.host, database.host.name),
@@ -195,7 +196,7 @@ def _build_config_file(
         tls=TLS,
         repositories=included_repositories,
         repository_config=REPOSITORY_CONFIG,
-        servers=servers,
+        servers=servers_by_stanza,
         days=retention_days(BackupOptions.of(context.layer).keep),
         key=value_mark(KEY_SECRET),
         offsite_settings={
@@ -307,6 +308,6 @@ def history(context: Context) -> History | None:
 def _in_charge_marker(context: Context) -> str:
     """Return the file that must exist for a backup or restore test to start; "" if there is only one site.
 
-    The file exists only at the site in charge, because only that site archives WAL.
+    The file exists only at the site in charge (the one that takes writes), because only that site archives WAL.
     """
     return IN_CHARGE if context.spec.sites else ""

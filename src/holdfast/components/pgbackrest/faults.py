@@ -93,15 +93,17 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _fill_repository_disk(context: Context) -> Injection:
-    # The backup command is passed twice. The first run must be refused. The second follows once the space is free
-    # again, because the cluster stays unhealthy until a backup has succeeded.
-    backup_argv, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
-    return fill_disk(
-        context.host.name, percent, backup_argv, "kept for databases", "the backup was refused", backup_argv
-    )
+    backup_argv = (PROGRAM, "run")
+    percent = BACKUPS_REFUSED_PERCENT + 1
+    # This text is part of the error with which a backup is refused.
+    refusal_marker = "kept for databases"
+    # The cluster stays unhealthy until a backup succeeds, so another one is made once the space is free again.
+    after_healing = backup_argv
+    return fill_disk(context.host.name, percent, backup_argv, refusal_marker, "the backup was refused", after_healing)
 
 
 def _hide_repository(context: Context) -> Injection:
+    # `stat` prints "regular" once a file has replaced the directory.
     read = expect_output("regular", f"{REPOSITORY} cannot be opened")
     inject, heal = shell_argv(_HIDE_DIRECTORY, REPOSITORY), shell_argv(_RESTORE_DIRECTORY, REPOSITORY)
     return Injection(context.host.name, (inject,), (heal,), (Evidence(("stat", "--format=%F", REPOSITORY), read),))

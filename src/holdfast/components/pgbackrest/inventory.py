@@ -33,13 +33,14 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
     """
     if output.exit_code:
         return ()
-    # Servers still report a repository that was removed from the cluster file, until that change is applied. Such a
-    # repository is not in ``locations``, so it is named after its number.
-    entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
-    return tuple(
-        replace(_parse_listing(entry, locations.get(number, f"repo{number}")), repository_number=number)
-        for number, entry in entries
-    )
+    listings = []
+    for entry in json.loads(output.stdout):
+        number = entry["repository"]
+        # A repository that was removed from the cluster file is missing from ``locations``. Servers still report it
+        # until that change is applied.
+        location = locations.get(number, f"repo{number}")
+        listings.append(replace(_parse_listing(entry, location), repository_number=number))
+    return tuple(listings)
 
 
 def _parse_listing(entry: dict[str, Any], location: str) -> BackupListing:
@@ -47,9 +48,10 @@ def _parse_listing(entry: dict[str, Any], location: str) -> BackupListing:
     tested_at = from_unix_time(entry["proven"]) if entry.get("proven") else None
     if not backups:
         return BackupListing(entry["stanza"], location, tested_at=tested_at, problem=entry["error"])
-    # A gap is a period that cannot be restored because WAL is missing. Its end is 0 until a later backup is made.
-    # Recovery cannot go beyond the start of such an open gap, but it can always reach the end of the oldest backup.
-    archived_until = min([entry["newest"], *(begin for begin, end in entry["gaps"] if not end)])
+    # A gap is a period that cannot be restored because WAL is missing. It stays open, with an end of 0, until a later
+    # backup is made. Recovery stops at the start of an open gap, but can always reach the end of the oldest backup.
+    open_gap_starts = [begin for begin, end in entry["gaps"] if not end]
+    archived_until = min([entry["newest"], *open_gap_starts])
     gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in entry["gaps"] if end)
     restorable_until = max(from_unix_time(archived_until), backups[0].ended)
     return BackupListing(
@@ -60,7 +62,7 @@ def _parse_listing(entry: dict[str, Any], location: str) -> BackupListing:
         gaps=gaps,
         tested_at=tested_at,
         problem=entry["error"],
-        ends_at_gap=len(gaps) < len(entry["gaps"]),
+        ends_at_gap=bool(open_gap_starts),
         newest_backup_problem=entry.get("fault", ""),
     )
 

@@ -33,14 +33,15 @@ def probes(context: Context) -> tuple[Probe, ...]:
         )
         for database in local_databases(context)
     }
-    state: dict[str, Any] = {"documents": {"tests": RESTORE_TEST_RESULTS} if databases else {}}
+    # The keyword arguments for `read_host_state`: the files and units that the probe reads.
+    host_state_options: dict[str, Any] = {"documents": {"tests": RESTORE_TEST_RESULTS} if databases else {}}
     if served_repositories:
-        state["documents"] |= {"last_run": UPKEEP_STATE, "uploads": UPLOAD_RESULTS}
-        state["units"] = (UPKEEP_UNIT,)
+        host_state_options["documents"] |= {"last_run": UPKEEP_STATE, "uploads": UPLOAD_RESULTS}
+        host_state_options["units"] = (UPKEEP_UNIT,)
     if context.spec.sites:
-        state["listings"] = {"term": TERM_FILE}
+        host_state_options["listings"] = {"term": TERM_FILE}
     standby_file = STANDBY if context.spec.sites else ""
-    collector = own_collector(__package__, databases=databases, standby_file=standby_file, state=state)
+    collector = own_collector(__package__, databases=databases, standby_file=standby_file, state=host_state_options)
     reader = partial(
         read_backup, locations={str(repository.number): repository.location for repository in served_repositories}
     )
@@ -54,4 +55,5 @@ def _collector_paths(context: Context, database: str, data_folder: str) -> dict[
         repository.location: f"{MISSED_FOLDER}/{database}.{repository.number}"
         for repository in repositories(context.spec, context.layer)
     }
-    return {"data_folder": data_folder, "given_file": f"{SPOOL}/{database}.given", "missed_files": missed_files}
+    partial_restore_marker = f"{SPOOL}/{database}.given"
+    return {"data_folder": data_folder, "given_file": partial_restore_marker, "missed_files": missed_files}

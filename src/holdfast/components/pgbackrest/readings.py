@@ -14,20 +14,26 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
 
     ``locations`` has the location of each repository that the host serves, by number. The answer has these keys:
 
-    - ``databases``: the times that `service/probe.py` describes, for each database on the host.
-    - ``last_run``: a `LastRun` of `service/backups.py`. Its key ``kept`` maps "DATABASE NUMBER" to a `BackupState`.
+    - ``databases``: Unix times for each database on the host: when its oldest unarchived WAL was written (``waits``),
+      since when each repository lacks WAL (``misses``), when its copy for inspection was started (``copy``), and when
+      its last partial restore ended (``given``).
+    - ``last_run``: a `LastRun` of `service/backups.py`. Its key ``kept`` maps "DATABASE REPOSITORY_NUMBER" to a
+      `BackupState`, in which ``why`` is the last error, ``newest`` is the end of the newest good backup, and
+      ``flagged`` is the reason why the newest backup is unreliable.
     - ``uploads``: an `UploadResult` of `service/cluster_state.py` for each repository.
     - ``tests``: a `RestoreTest` of `host/restore_tests.py` for each database and repository.
     - ``units``: the state of the unit that makes backups, if the host has one.
     - ``term``: the time of the last site switch, taken from the file that names the site in charge.
     """
-    now, switched_at = int(answer["now"]), max(answer.get("term", {}).values(), default=0)
-    databases, last_run, upload_results = (answer.get(key, {}) for key in ("databases", "last_run", "uploads"))
+    now = int(answer["now"])
+    switched_at = max(answer.get("term", {}).values(), default=0)
+    databases, last_run = answer.get("databases", {}), answer.get("last_run", {})
+    upload_results, makes_backups = answer.get("uploads", {}), "units" in answer
     test_results = answer.get("tests", {})
     tests = [(f"of {name}", result) for name, results in test_results.items() for result in results.values()]
     faults = (
         *_archiving_faults(databases, now),
-        *(_backup_faults(last_run, answer["units"][0], now, switched_at) if "units" in answer else ()),
+        *(_backup_faults(last_run, answer["units"][0], now, switched_at) if makes_backups else ()),
         *status.restore_test_warnings(tests),
     )
     upload_problems = (
@@ -40,7 +46,8 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
     for name, times in databases.items():
         facts |= {f"{key} of {name}": str(times[key]) for key in ("copy", "given") if key in times}
     facts |= status.restore_test_fact(tests)
-    awaits_first_backup = not problems and "units" in answer and not (newest_ends and all(newest_ends))
+    is_all_backed_up = bool(newest_ends) and all(newest_ends)
+    awaits_first_backup = makes_backups and not problems and not is_all_backed_up
     # Having no backup yet is only a warning, so that no health gate waits hours for the first backup.
     warnings = by_code(
         ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(last_run))
@@ -51,12 +58,13 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
 
 
 def _database_of(key: str) -> str:
-    """Return the database in a key of the form "DATABASE NUMBER"."""
+    """Return the database in a key of the form "DATABASE REPOSITORY_NUMBER"."""
     return key.partition(" ")[0]
 
 
 def _damage_warnings(last_run: Mapping[str, Any]) -> Iterator[CodedWarning]:
-    # Damage lasts until a member is rebuilt or the WAL expires. It is only a warning, so that no health gate waits.
+    # Damage is only a warning, so that it does not block changes to the cluster. It can last long: until the corrupt
+    # database server is rebuilt, or the damaged WAL expires.
     for key, backup_state in last_run.get("kept", {}).items():
         yield from status.failed_backup_warnings(
             f"of {_database_of(key)}", backup_state.get("flagged", ""), backup_state["newest"]
@@ -95,6 +103,6 @@ def _backup_faults(
                 f"{message}, and a new full one was made; remove the damaged one with pgbackrest expire --set",
             )
         elif now - switched_at > status.STALLED_AFTER_S and not backup_state.get("flagged"):
-            # While a backup runs, the warning is postponed. The limit is one day, because the backup may hang.
+            # While a backup runs, the warning is postponed, but by only one day, in case the backup hangs.
             grace_s = DAY_S if is_running else 0
             yield from status.overdue_backup_warnings(subject, backup_state["newest"], now - grace_s)

@@ -5,7 +5,7 @@ pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timelin
 pgbackrest-tool has-backup DATA_DIRECTORY    prints yes or no; fails if that cannot be determined
 pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
 pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   the timelines for which another site has archived WAL
-pgbackrest-tool prove             test a restore of each database on this host, except a leader that has replicas
+pgbackrest-tool prove             test a restore of each local database; a leader that has replicas is skipped
 pgbackrest-tool prove-now         run those tests now in the weekly test's systemd unit, and print the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   start a copy for inspection
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
@@ -52,7 +52,7 @@ def parse_arguments() -> argparse.Namespace:
     verbs = {verb: subparsers.add_parser(verb) for verb in (*ROOT_VERBS, *OWNER_VERBS)}
     verbs["list"].add_argument("--try", action="store_true", dest="thorough")
     verbs["upkeep"].add_argument("schedule")
-    verbs["upkeep"].add_argument("term", nargs="?", default="")
+    verbs["upkeep"].add_argument("term", nargs="?", default="", help="the file that is modified at each site switch")
     for verb in ("restore", "has-backup", "archive-end", "timelines"):
         verbs[verb].add_argument("data")
     verbs["restore"].add_argument("target_type", choices=("latest", "immediate", "time", "xid", "lsn"))
@@ -82,9 +82,17 @@ def main() -> None:
         os.chdir("/")
     try:
         if arguments.verb == "restore":
-            target = (arguments.target_type, arguments.target)
-            source = (arguments.repo, arguments.database, arguments.timeline, arguments.folder)
-            restore(arguments.data, *target, *source, require_all=arguments.require_all, lineage=arguments.lineage)
+            restore(
+                arguments.data,
+                arguments.target_type,
+                arguments.target,
+                repository=arguments.repo,
+                database=arguments.database,
+                timeline=arguments.timeline,
+                folder=arguments.folder,
+                require_all=arguments.require_all,
+                lineage=arguments.lineage,
+            )
         elif arguments.verb == "has-backup":
             other_folder = read_copy_settings()[stanza_of(arguments.data)].other_site_folder
             print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")
@@ -95,7 +103,8 @@ def main() -> None:
         elif arguments.verb == "prove":
             run_restore_tests()
         elif arguments.verb == "prove-now":
-            sys.exit(not restore_tests.run_test_unit(UNIT, last_test_results))
+            has_passed = restore_tests.run_test_unit(UNIT, last_test_results)
+            sys.exit(0 if has_passed else 1)
         elif arguments.verb in COPY_VERBS:
             recovery_arguments = (
                 *arguments.target,

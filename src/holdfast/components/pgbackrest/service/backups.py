@@ -1,4 +1,4 @@
-"""Schedule, make and verify backups in the repositories that this host serves."""
+"""Schedule, make and verify backups. ``stanza`` names a database, and ``number`` is a repository's number."""
 
 import re
 import shutil
@@ -53,8 +53,8 @@ WAL_LOST_AFTER_S = 600.0
 # After this long without a backup, a backup may fill the disk beyond BACKUPS_REFUSED_PERCENT, up to the level at
 # which the repository refuses WAL (DISK_NEARLY_FULL_PERCENT).
 URGENT_AFTER_S = 2 * DAY_S
-# After a backup is flagged as bad, the next one is a full backup. That stops once this many full backups in a row are
-# flagged: nothing expires while the newest backup is bad, so more of them would fill the repository.
+# A backup that is flagged as bad is followed by a full backup, but at most this many times in a row. No backup
+# expires while the newest one is bad, so further full backups would fill the repository.
 MAX_FLAGGED_FULLS = 3
 INVALID_BACKUP = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
@@ -207,8 +207,8 @@ def back_up_if_due(
         return with_newest_backup(state, backups)
     result = try_backup(stanza, number, kind, state)
     if any(message in result.error for message in IGNORED_ERRORS):
-        # The next run may retry without the usual delay. During a site switch this attempt may have come just before
-        # the database's promotion, and `site switch` waits until the backup has been made.
+        # Let the next run retry without the usual delay. In a site switch, this attempt may have come just before the
+        # database was promoted, and `holdfast site switch` is waiting for the backup.
         return replace(result, error="", retry_at=0)
     return result if result.error else verify_if_due(stanza, number, result)
 
@@ -251,8 +251,7 @@ def has_lost_wal(stanza: str, number: int, first_segment: str, now: float) -> bo
 def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
     """Verify every file of a local repository once a week. Off-site ones are skipped: reading may cost money."""
     now = time.time()
-    # While damaged WAL is on record, every backup is followed by a verification, because nothing else shows when the
-    # damaged WAL has expired.
+    # While damaged WAL is on record, verify after every backup: only that shows when the damaged WAL has expired.
     has_damaged_wal = state.damaged_segments and not state.damaged_label
     if number not in local_folders() or not (has_damaged_wal or is_due(now, state.verified_at, WEEK_S)):
         return state
@@ -311,7 +310,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
     # The oldest backup to keep is the last full one without a fault that ended before the retention period began.
     old_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, inf) < cutoff]
-    # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
+    # If there is no such backup, keep all. pgBackRest then removes only the leftovers of aborted backups.
     keep_count = len(full_labels) - old_indexes[-1] if old_indexes else len(full_labels) + 1
     retention = (f"--{option}-type=count", f"--{option}={keep_count}")
     pgbackrest(REPOSITORY_CONFIG, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
@@ -328,7 +327,7 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
             expire(stanza, number, is_disk_full=True)
         finally:
             limit_archives()
-        # WAL keeps arriving and can expire only after a newer backup, so an overdue backup may use more of the disk.
+        # Allow an overdue backup more disk space. Without a new backup no WAL can expire, so the disk would fill up.
         backups = current_backups(query_info(REPOSITORY_CONFIG, stanza, number))
         if time.time() - newest_backup_end(backups) > URGENT_AFTER_S:
             limit_percent = DISK_NEARLY_FULL_PERCENT

@@ -1,8 +1,8 @@
 """Copy the cluster's encrypted state into the backup repositories, so that it survives the loss of all servers.
 
-The state in a repository may contain the only remaining copy of the key to the backups there. So only a cluster
-that has the same backup key may replace that state. The backup key identifies the owner well, because it is never
-rotated. The recovery key cannot be used for this: it can change, and no server has it.
+The state includes the backup key, and a repository may hold the last copy of that key. So a cluster may replace the
+state in a repository only if it *owns* the repository, that is, if it has the same backup key. Ownership is based on
+the backup key because that key is never rotated. The recovery key would not do: it can change, and no server has it.
 """
 
 import os
@@ -32,8 +32,8 @@ STATE = Path("/var/lib/holdfast/state")
 UPLOAD_RESULTS_FILE = SPOOL / "state.json"
 # Paths inside a repository: the folder of the state, and a file that only the owner's backup key can decrypt.
 REMOTE_FOLDER, OWNER_FILE = "state", "state.owner"
-# The owner file starts with the same header as pgBackRest's info files. The header must be checked, because one wrong
-# key in 256 decrypts a file to noise without reporting an error.
+# The owner file starts with the same header as pgBackRest's info files. The header must be checked, because with a
+# wrong key, decryption produces garbage instead of an error in about 1 of 256 cases.
 HEADER = "[backrest]\n"
 # pgBackRest's exit code for a file that it cannot decrypt.
 CRYPTO_ERROR = 95
@@ -60,7 +60,7 @@ class WrongKeyError(HostError):
 
 def upload_state() -> None:
     """Update the state in every repository that this host serves, and record the outcomes."""
-    # Without the command repo-put, the backups of files keep the state; see `keeps_state` in `spec.py`.
+    # If pgBackRest lacks the command repo-put, the file backups store the state instead (`keeps_state` in `spec.py`).
     if not (STATE / "current").exists() or not has_repo_put():
         return
     success = UploadResult((STATE / "current").stat().st_mtime_ns)
@@ -113,10 +113,10 @@ def sync_state_files(repo_number: int) -> None:
     """Upload the state files that a repository lacks, and remove the obsolete ones. Raises HostError."""
     # The name of a file that is still being written begins with a dot.
     local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, list_entries(repo_number, REMOTE_FOLDER)
-    # `current` refers to the other files, so it goes last: an interrupted upload leaves the previous state valid.
+    # `current` refers to the other files, so upload it last: an interrupted upload leaves the previous state valid.
     for name in (*(local_names - remote_names - {"current"}), "current"):
-        # --raw: the files are already encrypted. A release may be large, so the timeout is long; pgBackRest's own I/O
-        # timeout ends an upload that stalls.
+        # --raw: the files are already encrypted. The timeout is long, because the state includes the applications'
+        # releases, which may be large. pgBackRest's own I/O timeout ends an upload that stalls.
         arguments = ("--raw", "repo-put", f"{REMOTE_FOLDER}/{name}")
         run_repo_command(repo_number, *arguments, content=(STATE / name).read_bytes(), timeout_s=DAY_S)
     for name in remote_names - local_names:

@@ -18,7 +18,7 @@ CONFIG_FOLDER = Path("/etc/pgbackrest")
 DATABASE_CONFIG, REPOSITORY_CONFIG = CONFIG_FOLDER / "pgbackrest.conf", CONFIG_FOLDER / "repository.conf"
 SPOOL = Path("/var/spool/pgbackrest")
 RESTORE_TESTS_FILE = SPOOL / "proofs.json"
-# Generated settings contain keys, so they are kept in /run: they must not stay on the disk of a removed host.
+# Generated settings are kept in /run, because they contain keys that must not stay on the disk of a removed host.
 RUNTIME = Path("/run/pgbackrest")
 # The timeouts for commands that contact only a repository, and for opening a TCP connection.
 QUERY_TIMEOUT_S, CONNECT_TIMEOUT_S = 15, 3
@@ -79,7 +79,8 @@ def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> 
 
 def repository_identity(config_path: Path, repo_number: int) -> str:
     """Return a stable name for a repository. Its number is not stable: a change of the cluster file may alter it."""
-    config, options = read_config(config_path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
+    config = read_config(config_path)
+    options = ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
     values = (config.get("global", f"repo{repo_number}-{option}", fallback="") for option in options)
     return " ".join(filter(None, values))
 
@@ -106,7 +107,7 @@ def pgbackrest(config_path: Path, stanza: str, *arguments: str, timeout_s: comma
 
 @cache
 def has_repo_put() -> bool:
-    """Return whether pgBackRest can store any file in a repository. The version in Debian 14 cannot."""
+    """Return whether pgBackRest can store arbitrary files in a repository. The version in Debian 14 cannot."""
     return commands.run((PGBACKREST, "help", "repo-put"), QUERY_TIMEOUT_S).exit_code != INVALID_COMMAND
 
 
@@ -122,8 +123,12 @@ def checked_stdout(result: commands.Result) -> str:
 def extract_error(text: str) -> str:
     """Return the first error in pgBackRest's output as one line, without its code and the details of retries."""
     lines = RETRY_DETAILS.sub("", text.partition("ERROR: ")[2]).splitlines()
+    if not lines:
+        return ""
+    # The first line has the form "[CODE]: MESSAGE". Indented lines after it are hints.
+    message = lines[0].partition("]: ")[2] or lines[0]
     hints = [line.strip() for line in lines[1:] if line.startswith(" ")]
-    return " ".join([lines[0].partition("]: ")[2] or lines[0], *hints[:2]]) if lines else ""
+    return " ".join([message, *hints[:2]])
 
 
 def query_info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
