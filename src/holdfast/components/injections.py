@@ -15,6 +15,7 @@ from holdfast.model.quoting import shell_argv
 InjectionFactory = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
 # The command that prints the journal of the current fault. Entries older than 20 s belong to another drill.
 _RECENT_JOURNAL = ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s")
+# Prints the state letter of a unit's processes. Arguments: the unit, and "main" or "all".
 _PRINT_PROCESS_STATES = """
 group=$(systemctl show --property=ControlGroup --value "$1")
 main=$(systemctl show --property=MainPID --value "$1")
@@ -55,16 +56,18 @@ openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x50
 _FLOOD_UNIT = "holdfast-drill-flood.service"
 _FLOOD_OUTPUT = "/run/holdfast-flood"
 # A file that only takes up space, to make the disk nearly full.
-_BALLAST = "/var/lib/holdfast-ballast"
+_FILLER_FILE = "/var/lib/holdfast-ballast"
 # An engine must refuse writes when disk usage reaches a limit. A drill first fills the disk to this many percentage
 # points below that limit, and then floods the engine with writes. The margin is small, because on a busy host the
 # writes may take longer than the whole drill to fill one percent.
 HEADROOM_PERCENT = 0.2
-_ADD_BALLAST = """
+# Arguments: the path of the file, and the disk usage to reach, in percent.
+_CREATE_FILLER_FILE = """
 set -eu
 length=$(df -B1 --output=used,avail /var/lib | awk -v to="$2" 'END { printf "%.0f", ($1 + $2) * to / 100 - $1 }')
 [ "$length" -le 0 ] || fallocate --length "$length" "$1"
 """
+# Prints the disk usage in percent, provided that the file $1 contains the text $2.
 _CHECK_FLOOD = """
 grep -qF "$2" "$1" && df --output=pcent /var/lib | tr -dc 0-9
 """
@@ -87,20 +90,21 @@ def restart_unit(host: str, unit: str) -> Injection:
 def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
     """Freeze a unit's processes with SIGSTOP; their ports and connections stay open."""
 
-    def read(output: Output) -> str:
+    def read_evidence(output: Output) -> str:
+        # Zombies (state Z) have already exited, so they cannot be stopped.
         states = [state for state in output.stdout.split() if state != "Z"]
         are_all_stopped = set(states) == {"T"} and not output.exit_code
         return f"{len(states)} processes of {unit} are stopped (state T)" if are_all_stopped else ""
 
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
-    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), read)
+    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), read_evidence)
     return Injection(host, (inject,), (shell_argv(_RESUME_PROCESSES, unit, whom),), (evidence,))
 
 
 def keep_down(host: str, unit: str) -> Injection:
     """Kill a unit and keep it from starting again until it is healed."""
 
-    def read(output: Output) -> str:
+    def read_evidence(output: Output) -> str:
         state = output.stdout.strip()
         return f"{unit} is {state}" if state in ("inactive", "failed") and not output.exit_code else ""
 
@@ -108,7 +112,7 @@ def keep_down(host: str, unit: str) -> Injection:
     # No --no-block: a unit that systemd was just restarting must be stopped when the command returns.
     stop = ("systemctl", "stop", unit)
     start = ("systemctl", "start", "--no-block", unit)
-    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), read)
+    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), read_evidence)
     return Injection(host, (kill, stop), (start,), (evidence,))
 
 
@@ -127,16 +131,16 @@ def fill_disk(
     ``after_healing`` are commands to run once the disk space has been freed.
     """
 
-    def read(output: Output) -> str:
+    def read_evidence(output: Output) -> str:
         return "" if output.exit_code else f"{description}, and the disk of {host} is {int(output.stdout)} % full"
 
     options = (f"--property=StandardOutput=truncate:{_FLOOD_OUTPUT}", "--property=Nice=10")
     flood = run_transient_unit(
-        host, _FLOOD_UNIT, options, argv, Evidence(shell_argv(_CHECK_FLOOD, _FLOOD_OUTPUT, marker), read)
+        host, _FLOOD_UNIT, options, argv, Evidence(shell_argv(_CHECK_FLOOD, _FLOOD_OUTPUT, marker), read_evidence)
     )
-    inject = (shell_argv(_ADD_BALLAST, _BALLAST, str(percent)), *flood.inject)
+    inject = (shell_argv(_CREATE_FILLER_FILE, _FILLER_FILE, str(percent)), *flood.inject)
     return Injection(
-        host, inject, (*flood.heal, ("rm", "--force", _BALLAST, _FLOOD_OUTPUT), *after_healing), flood.evidence
+        host, inject, (*flood.heal, ("rm", "--force", _FILLER_FILE, _FLOOD_OUTPUT), *after_healing), flood.evidence
     )
 
 
@@ -168,12 +172,12 @@ def expire_certificate(
     ``client_args`` are the address at which the certificate is served, followed by options for ``openssl s_client``.
     """
 
-    def read(output: Output) -> str:
+    def read_evidence(output: Output) -> str:
         _, separator, date = output.stdout.partition("notAfter=")
         is_expired = bool(separator) and output.exit_code == 1
         return f"{client_args[0]} shows a certificate that expired on {date.splitlines()[0]}" if is_expired else ""
 
-    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), read)
+    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), read_evidence)
     return swap_file(host, path, (shell_argv(_EXPIRE_CERT, path, key), *reload_commands), reload_commands, evidence)
 
 
@@ -198,7 +202,7 @@ def dropped_packets_evidence(table: str) -> Evidence:
 
 
 def _format_chain(hook: str, rules: tuple[str, ...]) -> str:
-    # This priority precedes connection tracking, and so all other rules.
+    # With priority -300, the chain runs before connection tracking, and therefore before all other rules.
     return f"chain {hook} {{ type filter hook {hook} priority -300; policy accept; {'; '.join(rules)}; }}; "
 
 
@@ -211,8 +215,9 @@ def read_dropped_packets(output: Output) -> str:
     """Report the total of the packet counters in ``nft --json list table``; "" if no packet was dropped."""
     if output.exit_code:
         return ""
-    rules = [item["rule"]["expr"] for item in json.loads(output.stdout)["nftables"] if "rule" in item]
-    packet_count = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
+    rules = [item["rule"] for item in json.loads(output.stdout)["nftables"] if "rule" in item]
+    statements = [statement for rule in rules for statement in rule["expr"]]
+    packet_count = sum(statement["counter"]["packets"] for statement in statements if "counter" in statement)
     return f"{packet_count:,} packets dropped" if packet_count else ""
 
 
@@ -236,5 +241,5 @@ def on_each_host(hosts: Container[str], make_injection: Callable[[str], Injectio
 
 
 def on_each_member(contexts: dict[str, Context], make_injection: Callable[[Context], Injection]) -> InjectionFactory:
-    """Return a function that builds an injection for every target host that has a member in ``contexts``."""
+    """Return a function that builds an injection for every target host that is a key of ``contexts``."""
     return on_each_host(contexts, lambda host: make_injection(contexts[host]))
