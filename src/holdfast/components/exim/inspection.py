@@ -1,4 +1,4 @@
-"""Show `holdfast diagnose` the mail that the mail service has not taken, long before `status` warns of it."""
+"""Report undelivered mail to `holdfast diagnose`, which shows it long before `holdfast status` warns about it."""
 
 import json
 from functools import partial
@@ -9,8 +9,8 @@ from holdfast.model.log_templates import mask_values
 from holdfast.model.mailing import PROGRAM
 from holdfast.model.probes import Answer, command
 
-# A working mail service takes a mail within seconds.
-WAITING_S = 10
+# Mail is reported once it has waited this long. A working mail service accepts a mail within seconds.
+REPORT_AFTER_S = 10
 
 
 def inspections(context: Context) -> tuple[Inspection, ...]:
@@ -19,7 +19,10 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
 
 
 def read_queues(answer: Answer, host: str) -> Observation:
-    """Read the output that `read_relay` describes. Queued mail holds up no request, so it is only a weak suspect."""
+    """Return a suspect (a possible cause of trouble) for each group of delayed mails.
+
+    The suspects are weak, because queued mail delays no request. `readings.read_relay` documents the JSON.
+    """
     suspects = (
         Suspect(
             Strength.WEAK,
@@ -30,6 +33,6 @@ def read_queues(answer: Answer, host: str) -> Observation:
             group["age_s"],
         )
         for group in json.loads(answer["stdout"])["queued"]
-        if group["age_s"] >= WAITING_S
+        if group["age_s"] >= REPORT_AFTER_S
     )
     return Observation(suspects=tuple(suspects))

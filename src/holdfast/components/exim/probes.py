@@ -1,4 +1,4 @@
-"""The probe for whether the relay accepts and delivers mail."""
+"""The probe that checks whether the mail relay accepts and delivers mail."""
 
 from holdfast.components.exim.build import QUEUE_RUNNER, RELAY
 from holdfast.components.exim.readings import read_relay

@@ -24,11 +24,11 @@ def read_relay(output: Output) -> Reading:
         return Reading(State.DOWN, reason=f"applications cannot send mail: {status['silent']}")
     if not status["runner"]:
         return Reading(State.DEGRADED, reason="the queue runner's timer is stopped: no mail is tried again")
-    warnings = by_code(map(_warning, status["queued"]))
+    warnings = by_code(map(_make_warning, status["queued"]))
     return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows these mails" if warnings else "")
 
 
-def _warning(group: dict[str, Any]) -> CodedWarning:
+def _make_warning(group: dict[str, Any]) -> CodedWarning:
     """Return the warning about a group of mails that have the same application and state.
 
     The group's "age_s" and "reason" are those of its oldest mail. The text is "" for mail that is not stuck yet.

@@ -5,7 +5,7 @@
 - ``catch.shop``: mail that is never delivered, but kept for the operator to read.
 
 The subcommands are those that `MailTerms` describes, plus ``status`` for the probe and ``run`` for the timer. Each
-drops root privileges before it reads the spool.
+subcommand drops root privileges before it reads the spool.
 """
 
 import json
@@ -28,7 +28,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.mail_queue import HOST_ITSELF, QUEUE_RETENTION_DAYS, MailState, QueuedMail
 
 USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
-RELAY, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
+RELAY_ADDRESS, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
 COMMAND_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
 LOG_MAX_BYTES = 8192
 # Exim's options for acting on messages. The further option -qGNAME selects the queue NAME.
@@ -39,7 +39,10 @@ _SMTP_ERROR_PREFIX = re.compile("SMTP error from remote mail server after (pipel
 
 
 class SpoolEntry(NamedTuple):
-    """A message in the spool; ``header`` is its file ``QUEUE/input/ID-H``."""
+    """A message in the spool.
+
+    ``header`` is its file ``QUEUE/input/ID-H``, and ``accepted_s`` is the Unix time at which Exim accepted it.
+    """
 
     header: Path
     accepted_s: float
@@ -120,7 +123,7 @@ def retry(entries: list[SpoolEntry]) -> None:
     held = group_by_key((entry.application, entry) for entry in entries if entry.state is MailState.HELD)
     for application, held_entries in held.items():
         run_exim_on((MOVE_TO_QUEUE, f"send.{application}"), held_entries)
-    # These files tell Exim when it may try a delivery again.
+    # Exim keeps the time of each next delivery attempt in these files. Without them, it tries at once.
     for hints_file in SPOOL.glob("db/retry*"):
         files.discard(hints_file)
 
@@ -141,7 +144,8 @@ def shorten_logs() -> None:
                 with log.open("r+b") as file:
                     tail = file.read()[-LOG_MAX_BYTES // 2 :]
                     file.seek(0)
-                    file.truncate(file.write(tail))
+                    file.write(tail)
+                    file.truncate(len(tail))
 
 
 def run_queues() -> None:
@@ -168,7 +172,7 @@ def summarize_queues() -> Iterator[dict[str, object]]:
 def check_relay() -> str:
     """Connect to the relay. Returns an error message, or "" if it answers."""
     try:
-        smtplib.SMTP(*RELAY, local_hostname="localhost").quit()
+        smtplib.SMTP(*RELAY_ADDRESS, local_hostname="localhost").quit()
     except OSError as error:
         return f"the relay does not answer ({error})"
     return ""
@@ -180,12 +184,13 @@ def submit_test(address: str) -> str:
     text = (
         f"To: {address}\nSubject: Test from {host}\n\nholdfast mail test sent this. Outgoing mail works on {host}.\n"
     )
-    with smtplib.SMTP(*RELAY, local_hostname="localhost", timeout=COMMAND_TIMEOUT_S) as relay:
+    with smtplib.SMTP(*RELAY_ADDRESS, local_hostname="localhost", timeout=COMMAND_TIMEOUT_S) as relay:
         relay.ehlo()
         for code, reply in (relay.mail(""), relay.rcpt(address)):
             if code != 250:
                 raise HostError(f"the relay refuses the test mail: {reply.decode()}")
-        return relay.data(text)[1].decode().rpartition("id=")[2]
+        _, reply = relay.data(text)
+        return reply.decode().rpartition("id=")[2]
 
 
 def deliver_test(message_id: str) -> None:
@@ -229,7 +234,8 @@ def main(verb: str, *args: str) -> None:
                 print(records.to_json(describe_entry(entry)))
     else:
         ids = set(sys.stdin.read().split())
-        {"show": show, "retry": retry, "drop": drop}[verb]([entry for entry in list_entries() if entry.id in ids])
+        action = {"show": show, "retry": retry, "drop": drop}[verb]
+        action([entry for entry in list_entries() if entry.id in ids])
 
 
 if __name__ == "__main__":
