@@ -1,6 +1,6 @@
 """Holdfast's nftables tables: all incoming traffic is dropped except SSH and the *flows* of the design.
 
-A flow is a connection that some member needs.
+A flow is a connection that some member (a component on one host) needs.
 """
 
 import re
@@ -21,8 +21,10 @@ NFT = "/usr/sbin/nft"
 RULES_CHECK_SCRIPT = "/usr/local/lib/holdfast/firewall-in-force"
 REPAIR_SCRIPT, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
-# Packets up to this size may be sent twice. That covers a heartbeat, a vote or a log entry, but not a snapshot.
+# Some flows send packets up to this size twice, to mask packet loss. The size covers the heartbeats, votes and log
+# entries of a consensus protocol, but not its snapshots.
 SMALL_PACKET_BYTES = 1000
+VRRP_PROTOCOL_NUMBER = 112
 # Matches double quotes, backslashes, and everything that is not printable ASCII.
 _INVALID_IN_COMMENT = re.compile(r"[^ !#-\[\]-~]+")
 
@@ -89,6 +91,7 @@ def render_incoming_table(context: Context) -> str:
         {flow for flow in context.flows if flow.source != context.host.name and not _is_ssh(context.spec, flow)},
         key=lambda flow: (flow.source, flow.protocol, flow.port, flow.reason),
     )
+    sites = context.spec.sites or (context.spec,)
     return render(
         __package__,
         "firewall.nft.j2",
@@ -96,7 +99,7 @@ def render_incoming_table(context: Context) -> str:
         members=[host.address for host in context.spec.hosts],
         others=[host.address for host in context.spec.hosts if host.name != context.host.name],
         tunnel=TUNNEL_INTERFACE,
-        tunnelled=[str(site.network) for site in context.spec.sites or (context.spec,) if context.spec.wireguard],
+        tunnelled=[str(site.network) for site in sites] if context.spec.wireguard else [],
         flows=[flow_rule for flow in incoming_flows for flow_rule in format_flow_rules(context.spec, flow)],
     )
 
@@ -133,13 +136,15 @@ def _trusted_addresses(spec: Spec) -> list[str]:
     If the cluster uses a WireGuard tunnel, the hosts' public addresses are not among them.
     """
     addresses: list[str | None] = []
-    for site in (spec, spec.other_site) if spec.other_site else (spec,):
+    sites = (spec, spec.other_site) if spec.other_site else (spec,)
+    for site in sites:
         addresses += (*(host.address for host in site.hosts), site.edge.vip)
         addresses += (host.public for host in site.hosts if not spec.wireguard)
     return list(dict.fromkeys(filter(None, addresses)))
 
 
 def _outgoing_load_steps(context: Context) -> tuple[Part, ...]:
+    """Return the step that loads the outgoing table if the kernel lacks it; no step if no user is restricted."""
     loaded_check = (NFT, "list", "table", "inet", OUTGOING_TABLE)
     load_step = Step("keep applications apart", ("systemctl", "reload", UNIT), unless=loaded_check)
     return (load_step,) if context.egress.allowed else ()
@@ -151,10 +156,12 @@ def _is_ssh(spec: Spec, flow: Flow) -> bool:
 
 
 def format_flow_rules(spec: Spec, flow: Flow) -> tuple[str, ...]:
-    """Return the rules of a flow: one for each network that it is limited to, or a single one if it has none."""
+    """Return the rules that accept a flow: one per source network, or a single rule if the flow lists no networks."""
     host = spec.host(flow.source) if flow.source else None
     host_match = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
-    traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
+    traffic = (
+        f"ip protocol {VRRP_PROTOCOL_NUMBER}" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
+    )
     rule = f'{host_match}{traffic} accept comment "{sanitize_comment(flow.reason)}"'
     if not flow.networks:
         return (rule,)

@@ -1,4 +1,4 @@
-"""Find the rules of other programs that drop packets. They apply in addition to Holdfast's own."""
+"""Find packet-dropping rules that other programs have installed. Such rules apply in addition to Holdfast's own."""
 
 import re
 from functools import partial
@@ -19,11 +19,15 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
 
 
 def read_foreign_rules(answer: Answer, host: str) -> Observation:
-    """Read the output of `nft list ruleset`. Such rules are often intended, so they are only weak suspects."""
+    """Return a suspect (a possible cause of trouble) for each table of another program that blocks packets.
+
+    ``answer`` holds the output of `nft list ruleset`. The suspects are weak, because such rules are often intended.
+    """
     suspects = []
     for table, body in _TABLE.findall(answer["stdout"]):
         rules = [line.strip() for line in body.splitlines() if _BLOCKING_RULE.search(line)]
-        if rules and not table.partition(" ")[2].startswith("holdfast"):
+        _family, _, table_name = table.partition(" ")
+        if rules and not table_name.startswith("holdfast"):
             summary = f"a firewall table on {host} that is not Holdfast's, {table}, blocks packets: {rules[0]}"
             next_command = f"holdfast host exec {host} -- nft list table {table}"
             suspects.append(Suspect(Strength.WEAK, summary, tuple(rules[1:4]), next_command))

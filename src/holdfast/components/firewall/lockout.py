@@ -1,4 +1,4 @@
-"""The parts that lock out a *lost* host, that is, a host which the operator has given up.
+"""The parts that lock out a *lost* host, that is, a host that the operator has declared permanently gone.
 
 Each host has a secret token. The token of a lost host is published as revoked, and a host that receives its own
 token takes itself out of service. The program is `service/lockout.py`.
@@ -14,7 +14,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import TOKEN_PREFIX
 from holdfast.model.templates import render
 
-PORT, REASON = 7908, "which hosts were given up"
+PORT, PORT_PURPOSE = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
 # A server may be restored from a snapshot that was taken while it was the cluster's only server. When another
 # host sends this token, the restored server knows that the cluster has grown since.
@@ -27,15 +27,15 @@ NOTIFY_FOR_S = 30 * 86400
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     """Open the lockout port to the other hosts and to lost hosts.
 
-    They connect outside the WireGuard tunnel, because the tunnel no longer admits a lost host.
+    All hosts connect to this port outside the WireGuard tunnel, because the tunnel no longer admits a lost host.
     """
     if spec.sites:
         return Declaration()
     public_addresses = [other.public for other in spec.hosts if spec.wireguard and other != host]
-    networks = tuple(f"{address}/32" for address in (*public_addresses, *_notify_until(spec)))
-    admissions = (Admission(PORT, networks, REASON),) if networks else ()
+    networks = tuple(f"{address}/32" for address in (*public_addresses, *_notification_deadlines(spec)))
+    admissions = (Admission(PORT, networks, PORT_PURPOSE),) if networks else ()
     # Each connection to the port starts a process. `transient` keeps diagnostics from probing the port.
-    peers = () if spec.wireguard else (Peer(PORT, REASON, transient=True),)
+    peers = () if spec.wireguard else (Peer(PORT, PORT_PURPOSE, transient=True),)
     return Declaration(peers=peers, ports=(PORT,), admissions=admissions)
 
 
@@ -44,7 +44,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
     spec, token_name = context.spec, f"{TOKEN_PREFIX}{context.host.name}"
     if spec.sites:
         return
-    peer_addresses = [_address(spec, host) for host in spec.hosts if host != context.host]
+    peer_addresses = [_lockout_address(spec, host) for host in spec.hosts if host != context.host]
     settings = {
         "member": context.member.name,
         "port": PORT,
@@ -52,7 +52,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         "revoked": [revoked_token for host in spec.lost_hosts for revoked_token in host.tokens],
         # The floating address is asked too, because it leads to the cluster even if all peers have been replaced.
         "peers": [*peer_addresses, spec.edge.vip] if peer_addresses and spec.edge.vip else peer_addresses,
-        "notify_until": _notify_until(spec),
+        "notify_until": _notification_deadlines(spec),
         "vip_if_alone": "" if peer_addresses else spec.edge.vip or "",
         "grown_token": value_mark(GROWN_TOKEN),
     }
@@ -75,11 +75,11 @@ def _render_service(verb: str) -> str:
     return render(__package__, f"lockout-{verb}.service.j2", program=PROGRAM)
 
 
-def _address(spec: Spec, host: Host) -> str:
+def _lockout_address(spec: Spec, host: Host) -> str:
     return host.public if spec.wireguard else host.address
 
 
-def _notify_until(spec: Spec) -> dict[str, float]:
+def _notification_deadlines(spec: Spec) -> dict[str, float]:
     """Return the Unix time until which each lost host is notified, by address. Reused addresses are left out."""
-    in_use = {_address(spec, host) for host in spec.hosts}
+    in_use = {_lockout_address(spec, host) for host in spec.hosts}
     return {host.address: host.since + NOTIFY_FOR_S for host in spec.lost_hosts if host.address not in in_use}

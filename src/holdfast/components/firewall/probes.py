@@ -1,4 +1,4 @@
-"""Probes for whether the firewall's tables are loaded in the kernel."""
+"""Probes that check whether the firewall's tables are loaded in the kernel."""
 
 from holdfast.components.firewall.build import NFT, OUTGOING_TABLE, UNIT
 from holdfast.components.firewall.readings import LOCKOUT_MARKER, RELOADED_MARKER, read_outgoing, read_table

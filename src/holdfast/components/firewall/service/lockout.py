@@ -39,7 +39,7 @@ CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 class LockoutSettings:
     """The lockout settings of one host.
 
-    - ``member``: the member whose units keep running during a lockout.
+    - ``member``: the name of this host's firewall, such as ``firewall@a``. Its units keep running during a lockout.
     - ``token``: this host's secret token.
     - ``revoked_tokens``: the tokens of lost hosts.
     - ``peers``: the addresses to query at boot.
@@ -79,6 +79,13 @@ def contact_host(settings: LockoutSettings, address: str) -> bool:
         return check_revoked(settings, connection)
 
 
+def is_revoked_by_any_peer(settings: LockoutSettings) -> bool:
+    """Return whether any reachable peer reports this host's token as revoked."""
+    # Unreachable peers are ignored, because two hosts must be able to start while the third is dead.
+    answers, _ = peers.query_peers(settings.peers, partial(contact_host, settings))
+    return any(answers.values())
+
+
 def has_successor(settings: LockoutSettings) -> bool:
     """Return whether another host serves the floating address, although this host is configured to be alone."""
     address = settings.vip_if_alone
@@ -114,21 +121,20 @@ def notify(settings: LockoutSettings) -> None:
         deadlines = {address: deadline for address, deadline in deadlines.items() if deadline > time.time()}
         if not deadlines:
             return
-        for address in peers.query_peers(deadlines, partial(contact_host, settings))[0]:
+        answers, _ = peers.query_peers(deadlines, partial(contact_host, settings))
+        for address in answers:
             print(f"{address} has been told that it was given up", flush=True)
             del deadlines[address]
 
 
 def main(verb: str) -> None:
     """Run the subcommand ``verb``."""
-    settings, is_lost = records.read(LockoutSettings, SETTINGS), False
+    settings = records.read(LockoutSettings, SETTINGS)
+    is_lost = False
     if verb == "notify":
         notify(settings)
     elif verb == "check":
-        # An unreachable peer proves nothing: two hosts must be able to start while the third is dead.
-        is_lost = MARKER.exists() or any(
-            peers.query_peers(settings.peers, partial(contact_host, settings))[0].values()
-        )
+        is_lost = MARKER.exists() or is_revoked_by_any_peer(settings)
     else:
         with suppress(*peers.PEER_ERRORS):
             is_lost = check_revoked(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
