@@ -147,11 +147,11 @@ def test_a_user_without_its_group_is_noticed() -> None:
 def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: str | None, late: list[str]) -> None:
     contexts = [context_on(name) for name in "ab"]
     a, b = (context.member for context in contexts)
-    note = {"since": "7.0", "former": "a", "phase": recovery.HELD}
+    note = {"since": "7.0", "former": "a", "phase": recovery.RESTORING}
     writer = {"phase": "ready", "position": 9, "why": "waits for b", "handed_over": handed_over}
     readings = {
         a: read_member({"error": "refused"} if handed_over is None else http_answer(json.dumps(writer))),
-        b: read_member(http_answer(json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
+        b: read_member(http_answer(json.dumps({"phase": recovery.RESTORING, "why": "", "restore": note}))),
     }
     assert [each.host for each in recovery._hold_task(contexts[0], contexts[1], note).pending(readings)] == late
 

@@ -10,7 +10,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
 SAMPLE_INTERVAL_S = 0.1
-# Clients connect from an address and port; the cluster's own sessions use the Unix socket.
+# The condition on HOST selects clients, which connect from ADDRESS:PORT. Holdfast's own sessions use the Unix socket.
 _SAMPLE_QUERY = """SELECT JSON_ARRAY(LEFT(INFO, 1000), CONCAT_WS(' ', STATE, trx_state)) \
 FROM information_schema.PROCESSLIST
 LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST LIKE '%:%' AND INFO IS NOT NULL;"""
@@ -21,7 +21,8 @@ _WAITS = {
     r"certif|commit|flow control|\btoi\b|isolation|replicat": REPLICATION_WAIT,
     "user sleep": "its own call of SLEEP()",
 }
-# The values and comments of a statement, which may be cut off. Where the end of one is in doubt, it takes the rest.
+# Matches the values and comments to redact from a statement, which may be truncated. If it is unclear where a value
+# or comment ends, the match extends to the end of the statement. The group "name" is an identifier, which is kept.
 LITERAL = re.compile(
     r"""(?P<name>`[^`]*`)
     | '[^']*(?:(?<=\\)'.*|'|\Z) | "[^"]*(?:(?<=\\)".*|"|\Z)  # sql_mode decides whether a backslash escapes a quote
@@ -43,11 +44,9 @@ def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
     """Return the average number of sessions for each statement and wait, the most frequent first."""
     sessions = [json.loads(line) for line in output.stdout.split("\n") if line.startswith("[")]
     counts = Counter((redact_statement(statement, LITERAL), describe_wait(state)) for statement, state in sessions)
-    return tuple(
-        Activity(*statement_and_wait, count / sample_count) for statement_and_wait, count in counts.most_common()
-    )
+    return tuple(Activity(statement, wait, count / sample_count) for (statement, wait), count in counts.most_common())
 
 
 def describe_wait(state: str) -> str:
-    """Return what a session in a state waits for; "" if the wait is of no interest."""
+    """Describe the wait that a session's ``state`` indicates; return "" if the state matches none of `_WAITS`."""
     return next((description for pattern, description in _WAITS.items() if re.search(pattern, state.lower())), "")

@@ -54,7 +54,7 @@ def backup_parts(context: Context) -> Iterable[Part]:
 
 
 def _seed_parts(context: Context) -> Iterable[Part]:
-    """Yield the units that fill an empty database from its backups, and the step that prints the outcome once."""
+    """Yield the units that seed an empty database (fill it from its backups), and a step that prints the outcome."""
     site_arguments = (STANDBY, offsite_folder_of(context.spec.other_site)) if context.spec.sites else ()
     names = own_names(context)
     program = names.tool_argv("seed", *filter(None, site_arguments))
@@ -62,12 +62,12 @@ def _seed_parts(context: Context) -> Iterable[Part]:
     yield File(f"{UNITS}/{names.seed_unit}", service_text)
     path_unit_text = render(__package__, "seed.path.j2", wanted=names.seed_wanted)
     yield from running_unit(names.seed_path_unit, path_unit_text)
-    # The seed unit leaves its outcome in a message file, which this step prints. Plans include the step even while
-    # the unit is still running. Otherwise they would become outdated as soon as the unit ends.
-    check_printed = ("test", "!", "-e", names.seed_message_file, "-a", "!", "-e", names.seed_wanted)
+    # The seed unit leaves its outcome in a message file, which this step prints and deletes. The step is planned even
+    # while the unit is still running. Otherwise the plan would become outdated as soon as the unit ends.
+    nothing_to_print = ("test", "!", "-e", names.seed_message_file, "-a", "!", "-e", names.seed_wanted)
     print_message = ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', names.seed_message_file)
     of_layer = f" of {names.layer}" if names.layer else ""
-    yield Step(f"tell what the backups{of_layer} had", print_message, check_printed)
+    yield Step(f"tell what the backups{of_layer} had", print_message, unless=nothing_to_print)
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
@@ -113,7 +113,7 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     if not candidates:
         return ()
     # The contexts list corrupt members first, then the writer, then the replicas, so the last one is the best choice.
-    # A backup on the writer would block commits while a slow repository receives the last files.
+    # The writer is avoided because a backup there blocks commits while a slow repository receives the last files.
     chosen = candidates[-1]
     store = find_store_terms(chosen)
     description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.repositories if store else ())}"
@@ -126,9 +126,9 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that starts the archive unit now, if this host has it. The unit starts any due backup."""
-    return (
-        ("systemctl", "start", "--no-block", own_names(context).archive_unit) if find_store_terms(context) else None
-    )
+    if not find_store_terms(context):
+        return None
+    return ("systemctl", "start", "--no-block", own_names(context).archive_unit)
 
 
 def make_restore_test_task(context: Context, requested_at: datetime) -> Task | None:
@@ -171,7 +171,7 @@ def open_copy(
 
 
 def dump(context: Context, engine: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
-    """Return the command that dumps the MariaDB database ``name`` from the backups of ``engine``."""
+    """Return the command that dumps the database ``name`` from the backups; None if ``engine`` is another engine."""
     if engine != context.member.component or not find_store_terms(context):
         return None
     return own_names(context).tool_argv("dump", *target, name)

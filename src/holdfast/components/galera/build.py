@@ -1,4 +1,8 @@
-"""A member's offers and needs, and its files, units and steps."""
+"""Describe a Galera member: the services that it offers and needs, and its packages, files, units and steps.
+
+A host can run several database layers, each a separate Galera cluster. The *first layer* uses the user, paths and
+ports of Debian's package, and its ``names.layer`` is "".
+"""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -84,8 +88,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         needs=(Need("store", layer.name, scope="here", optional=True, connects=False),),
         identities=(names.purpose,),
         # The server's system user is untrusted, because an application can become MariaDB's superuser. The first
-        # layer's user holds a certificate of the `sql` CA, which other database engines accept too. The firewall must
-        # keep each user away from their ports, and from those of the other layers.
+        # layer's user holds a certificate of the `sql` CA, which other database engines accept too. So the firewall
+        # must block each layer's user from the ports of those engines, and from the ports of the other layers.
         untrusted_users=(UntrustedUser(User(names.user), ("sql",), local_ports=tunnel_ports),),
     )
 
@@ -173,7 +177,7 @@ def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, .
 
 
 def _separation_parts(context: Context) -> Iterable[Part]:
-    """Yield the parts that let a layer run beside others. None of them restarts the first layer."""
+    """Yield the parts that let several layers share a host. None of these parts restarts the first layer."""
     names = own_names(context)
     if names.layer:
         yield User(names.user)
@@ -182,7 +186,7 @@ def _separation_parts(context: Context) -> Iterable[Part]:
         unused_drop_in = render(__package__, "unused.conf.j2", names=STANDARD)
         yield File(f"/etc/systemd/system/{STANDARD.unit}.d/holdfast-unused.conf", unused_drop_in)
     layer_count = sum(layer.engine == context.layer.engine for layer in context.spec.layers.values())
-    # Where Debian's package creates the data directory, it lets every user list it.
+    # Debian's package makes its data directory listable by every user. That is tolerated only for a single layer.
     if names.data != PACKAGE_DATA[context.spec.debian] or layer_count > 1:
         yield Directory(names.data, names.user, names.user, 0o700)
 
@@ -213,7 +217,7 @@ def certificate_parts(names: GaleraNames, host: str, unit: str, effect: Effect) 
         # Galera's group communication reliably stops trusting an old CA only after a restart.
         ca_effect = effect if folder == names.tls else Effect.RESTART
         yield File.private(f"{folder}/ca.crt", value_mark(authority), names.user, unit, ca_effect)
-        # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tool_parts
+        # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tools
         # refuse a chain without its root.
         chain = value_mark(f"{identity}.crt") + value_mark(authority)
         yield File.private(f"{folder}/host.crt", chain, names.user, unit, effect)

@@ -37,7 +37,7 @@ _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
 
 def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the export for the dump that `DUMP_OPTIONS` give. Raises DumpError if a statement cannot be made safe."""
+    """Yield the portable form of a dump made with `DUMP_OPTIONS`. Raises DumpError for an unsafe statement."""
     yield SANDBOX + b"\n"
     backslash_escapes = True
     for statement in split_statements(chunks):
@@ -48,12 +48,13 @@ def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
             if _SQL_MODE.match(text):
                 backslash_escapes = not _LITERAL_BACKSLASH.search(text)
                 text = re.sub(rb"NO_AUTO_CREATE_USER,|,?NO_AUTO_CREATE_USER", b"", text)
-            if not text.startswith(b"INSERT INTO ") or b"/*" in text:
-                text = _NOT_PORTABLE.sub(_portable_token, text)
+            is_plain_insert = text.startswith(b"INSERT INTO ") and b"/*" not in text
+            if not is_plain_insert:
+                text = _NOT_PORTABLE.sub(_rewrite_unportable_token, text)
             yield _add_delimiter(_rewrite_escaped_quotes(text, backslash_escapes))
 
 
-def _portable_token(token: re.Match[bytes]) -> bytes:
+def _rewrite_unportable_token(token: re.Match[bytes]) -> bytes:
     if token["charset"]:
         return token["charset"] + b"_unicode_520_ci"
     # Remove two kinds of comment that clients parse wrongly: a comment nested in a versioned comment (/*! … */), and
@@ -82,8 +83,9 @@ def _add_delimiter(text: bytes) -> bytes:
     """Return a statement with its delimiter. Raises DumpError if a client could run part of it as a command."""
     # Append the delimiter first, to verify that no comment or string swallows it.
     code = _MARIADB_ONLY.sub(b"", _QUOTED_OR_COMMENT.sub(b"?", text + b";"))
-    code, end = code[:-1], code[-1:]
-    if end != b";" or not _SQL_START.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):
+    code, has_delimiter = code[:-1], code.endswith(b";")
+    has_unclosed_quote = any(quote in code for quote in b"'\"`")
+    if not has_delimiter or has_unclosed_quote or not _SQL_START.match(code) or _UNSAFE.search(code):
         raise _unsafe_statement_error(text)
     return b"DELIMITER ;;\n" + text + b";;\nDELIMITER ;\n" if b";" in code else text + b";\n"
 

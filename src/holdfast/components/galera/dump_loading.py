@@ -3,6 +3,8 @@
 MariaDB commits each schema change separately, so clients would see a half-loaded database if the dump were loaded in
 place, and a truncated dump would leave it in that state. The account that loads the dump can access only the import
 database (`service/import_account.py`).
+
+A `SqlScript` is a generator that yields queries. Its caller runs each query, and sends the answer back into it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -67,7 +69,9 @@ def list_existing_tables(database: str) -> SqlScript[tuple[str, ...]]:
         raise DumpError(
             f"{non_innodb[0]} is not InnoDB, so it cannot be replaced: holdfast status says how to convert it"
         )
-    return (*(yield from _list_names("TABLE", database)), *(yield from _list_names("VIEW", database)))
+    tables = yield from _list_names("TABLE", database)
+    views = yield from _list_names("VIEW", database)
+    return (*tables, *views)
 
 
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
@@ -96,7 +100,8 @@ def load_into_database(
     the dump and is not replicated. With ``replace``, the returned script removes the application's existing objects.
     If ``edit`` is given, it is applied to each string in the rows.
     """
-    deferred_statements, translator = list[Statement](), DumpTranslator(count_rows=False, edit=edit)
+    deferred_statements: list[Statement] = []
+    translator = DumpTranslator(count_rows=False, edit=edit)
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
     if target.endswith(TRIAL_SUFFIX):
@@ -110,7 +115,7 @@ def load_into_database(
         answer = yield Query(batch.text, batch.line, may_fail=verb == "SET")
         if (verb == "SET" or object_type in CODE_OBJECT_TYPES) and not isinstance(answer, Refusal):
             deferred_statements.append(batch)
-    # If the dump has left a transaction open, its rows would be counted, and then lost with this session.
+    # Commit any transaction that the dump has left open. Otherwise its rows would be lost when this session ends.
     yield Query(b"COMMIT")
     yield Query(_RESET_SESSION)
     return _swap_in_tables(database, translator.collation, deferred_statements, replace)
@@ -129,7 +134,8 @@ def _swap_in_tables(
     moves = yield from _rename_clauses(import_database, database)
     if replace:
         yield _make_query(f"CREATE DATABASE {_quote_name(replaced_database)}")
-        moves = (*(yield from _rename_clauses(database, replaced_database)), *moves)
+        old_table_moves = yield from _rename_clauses(database, replaced_database)
+        moves = (*old_table_moves, *moves)
         # The old views are dropped too, because one may have the name of a new table.
         yield from _drop_all(database, "TRIGGER", "VIEW")
     # All tables move in a single statement, which is atomic even in a crash.
@@ -145,7 +151,8 @@ def _swap_in_tables(
     # Views, triggers, routines and events do not move with the tables. Create them again, repeating the dump's SET
     # statements. All these statements have already succeeded in the import database.
     for statement in deferred_statements:
-        yield Query(statement.text, statement.line, may_fail=classify_statement(statement.text)[0] == "SET")
+        verb, _ = classify_statement(statement.text)
+        yield Query(statement.text, statement.line, may_fail=verb == "SET")
     yield from drop_temporary_databases(database)
     return ()
 

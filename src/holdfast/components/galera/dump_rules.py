@@ -74,8 +74,8 @@ _TABLE_OPTIONS = re.compile(
     rb"|\b(?:TABLESPACE|(?:DATA|INDEX)\s+DIRECTORY)\s*=?\s*(?:`[^`]*`|'[^']*')",
     re.IGNORECASE | re.DOTALL,
 )
-# Language-specific collations that MySQL 8 has and MariaDB 11.8 lacks. The language-neutral one replaces them.
-_COLLATION = re.compile(
+# Language-specific collations that MySQL 8 has and MariaDB 11.8 lacks. A language-neutral collation replaces them.
+_MYSQL_ONLY_COLLATION = re.compile(
     rb"\butf8mb4_(?:bg|bs|gl|ja|mn_cyrl|nb|nn|ru|sr_latn|zh)_0900_(ai_ci|as_cs)(?:_ks)?\b", re.IGNORECASE
 )
 
@@ -114,8 +114,8 @@ def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes
 def _escape_ambiguous_comments(statement: Statement) -> Statement:
     """Escape each `_AMBIGUOUS_COMMENT` inside a statement's strings. Raises DumpError if one lies outside a string.
 
-    The member that loads the dump may ignore such a comment, while the other members run it as code. They do not
-    check privileges, so that code could do anything.
+    The member that loads the dump may ignore such a comment, while the other members run it as code. Those members do
+    not check privileges, so the code could do anything.
     """
     # Insert a backslash before the "!". Inside a string, this does not change the value. If the server parses the
     # text differently and sees no string there, the backslash turns the comment into an ordinary one.
@@ -186,9 +186,11 @@ class DumpTranslator:
             self.contents.views.add(matched_name(view))
         if verb == "SET":
             text = _AUTOCOMMIT.sub(b"AUTOCOMMIT=1", text)
-            return b"" if _SERVER_SETTING.search(text) else _COLLATION.sub(self._substitute_collation, text)
+            return (
+                b"" if _SERVER_SETTING.search(text) else _MYSQL_ONLY_COLLATION.sub(self._substitute_collation, text)
+            )
         text = _DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text
-        text = _COLLATION.sub(self._substitute_collation, text)
+        text = _MYSQL_ONLY_COLLATION.sub(self._substitute_collation, text)
         return self._rewrite_table_statement(verb, text) if object_type == "TABLE" else text
 
     def _edit_insert(self, insert: re.Match[bytes], edit: EditText) -> bytes:
@@ -197,10 +199,13 @@ class DumpTranslator:
         columns = (
             [name.strip().strip(b"`") for name in column_list[1].split(b",")] if column_list else list(column_checks)
         )
-        fits = {position: column_checks[name] for position, name in enumerate(columns) if name in column_checks}
-        return replace_strings(
-            insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True))
-        )
+        checks_by_index = {index: column_checks[name] for index, name in enumerate(columns) if name in column_checks}
+
+        def edit_value(value: bytes, column_index: int) -> bytes:
+            fits_column = checks_by_index.get(column_index, lambda _: True)
+            return edit(table, value, fits_column)
+
+        return replace_strings(insert.string, edit_value)
 
     def _require_single_database(self, statement: Statement) -> None:
         match = _USE.search(_MODIFIERS.sub(b" ", statement.text))
@@ -305,10 +310,10 @@ class DumpTranslator:
 def translate_definition(definition: bytes, definer: str = "") -> bytes:
     """Rewrite the answer to a SHOW CREATE statement as it would be rewritten in a dump. Raises DumpError.
 
-    A stored object gets the account ``definer``. `ROW_ID_COLUMN` comes last, because a replica identifies columns by
-    their position.
+    A view, trigger, routine or event gets ``definer`` as its DEFINER. If a table needs `ROW_ID_COLUMN`, that column
+    is added last, because a replica identifies columns by their position.
     """
-    # The rules for dumps would remove the clause, so it is hidden from them.
+    # `DumpTranslator` would remove the DEFINER clause, so a placeholder takes the clause's place during translation.
     text = _DEFINER.sub(b"/*!0*/", definition, count=1) if definer else definition
     text = DumpTranslator()._translate_statement(Statement(text, 1))
     text = text.replace(b"/*!0*/", f"DEFINER={definer}".encode(), 1) if definer else text
@@ -322,7 +327,7 @@ def classify_statement(text: bytes) -> tuple[str, str]:
     """Return a statement's verb and object type: its first two words apart from modifiers, in upper case."""
     # A view or trigger may be long, and only its beginning matters.
     tokens = re.findall(rb"\w+", _MODIFIERS.sub(b" ", _DEFINER.sub(b" ", text[:2000])))[:2]
-    verb, object_type = (*(_decode(token).upper() for token in tokens), "", "")[:2]
+    verb, _, object_type = _decode(b" ".join(tokens)).upper().partition(" ")
     return verb, object_type
 
 

@@ -36,9 +36,12 @@ _UNESCAPES |= {escape: escape for escape in (rb"\%", rb"\_")}
 @cache
 def _compile_skip_pattern(delimiter_start: bytes) -> re.Pattern[bytes]:
     """Return a pattern that matches SQL text up to the next byte that may begin a comment or the delimiter."""
-    slash = rb"" if delimiter_start == b"/" else rb"|/(?=[^*])"
-    parts = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++", STRING, _QUOTED_NAME, rb"-(?=[^-])" + slash
-    return re.compile(rb"(?:" + rb"|".join(parts) + rb"){0,9999}", re.DOTALL)
+    ordinary_text = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++"
+    minus_sign, division_sign = rb"-(?=[^-])", rb"/(?=[^*])"
+    alternatives = [ordinary_text, STRING, _QUOTED_NAME, minus_sign]
+    if delimiter_start != b"/":
+        alternatives.append(division_sign)
+    return re.compile(rb"(?:" + rb"|".join(alternatives) + rb"){0,9999}", re.DOTALL)
 
 
 def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
@@ -79,8 +82,15 @@ def replace_strings(insert: bytes, change: Callable[[bytes, int], bytes]) -> byt
     def replace_literal(match: re.Match[bytes]) -> bytes:
         nonlocal column, offset
         *earlier_rows, text_before_value = _ROW_START.split(insert[offset : match.start()])
-        column, offset = (0 if earlier_rows else column) + text_before_value.count(b","), match.end()
-        if not match[1] or (new_value := change(old_value := _unescape(match[1]), column)) == old_value:
+        if earlier_rows:
+            column = 0
+        column += text_before_value.count(b",")
+        offset = match.end()
+        if not match[1]:
+            return match[0]
+        old_value = _unescape(match[1])
+        new_value = change(old_value, column)
+        if new_value == old_value:
             return match[0]
         return b"'" + _SPECIAL.sub(lambda special: _ESCAPES[special[0]], new_value) + b"'"
 
@@ -98,9 +108,8 @@ def _find_statement_end(dump: DumpBuffer, delimiter: bytes) -> int:
         offset = dump.skip_matches(skip_pattern, offset)
         if len(dump) - offset < _LOOKAHEAD_BYTES and dump.read_more():
             continue
-        lookahead = dump.buffer[
-            dump.position + offset : dump.position + offset + max(_LOOKAHEAD_BYTES, len(delimiter))
-        ]
+        start = dump.position + offset
+        lookahead = dump.buffer[start : start + max(_LOOKAHEAD_BYTES, len(delimiter))]
         if lookahead.startswith(delimiter):
             return offset
         if not lookahead or (lookahead[:1] in b"'\"`" and not dump.read_more()):

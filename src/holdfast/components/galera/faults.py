@@ -1,4 +1,4 @@
-"""Faults specific to Galera, and the log messages that mark the steps of its failover."""
+"""The Galera-specific faults that drills inject, and the log messages that mark the steps of its failover."""
 
 from holdfast.components.galera.names import own_names
 from holdfast.components.galera.spec import is_arbitrator
@@ -12,7 +12,7 @@ MILESTONES = (
     Milestone("elect", "mariadb*.service", r"New cluster view|view\(view_id\(PRIM"),
     Milestone("promote", "galera-status*.service", r"asked to be the next"),
 )
-# Kills the server and deletes its data. The server then restarts, and receives a state transfer.
+# Kills the server's unit ($1) and empties its data directory ($2). The server restarts and gets a state transfer.
 _DELETE_DATA_SCRIPT = """
 systemctl kill --kill-whom=all --signal=KILL "$1"
 find "$2" -mindepth 1 -delete

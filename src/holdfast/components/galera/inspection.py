@@ -1,4 +1,4 @@
-"""Inspect what holds up requests in MariaDB."""
+"""Find out why requests are waiting in MariaDB, for `holdfast diagnose`."""
 
 from holdfast.components.database_inspection import DatabaseInspector
 from holdfast.components.galera.activity import LITERAL, REPLICATION_WAIT, describe_wait
@@ -10,12 +10,15 @@ from holdfast.model.component import Context
 from holdfast.model.inspection import Inspection
 from holdfast.model.templates import render
 
-# With --force, a statement that fails or times out is skipped, so that the others still answer.
-_OPTIONS = ("--skip-ssl", "-BN", "--raw", "--unbuffered", "--force", "--default-character-set=utf8mb4")
+# With --force, a statement that fails or times out is skipped, and the remaining statements still run.
+_CLIENT_OPTIONS = ("--skip-ssl", "-BN", "--raw", "--unbuffered", "--force", "--default-character-set=utf8mb4")
 
 
 def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of a member. As a superuser's, its session may exceed ``max_connections`` by one."""
+    """Return the inspection of a member.
+
+    The inspection works even when ``max_connections`` is reached: MariaDB reserves one more session for a superuser.
+    """
     if is_arbitrator(context):
         return ()
     names = own_names(context)
@@ -29,13 +32,13 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
         replication_wait=REPLICATION_WAIT,
         named_lock_wait="User lock",
     )
-    _, parameters = split_parameters(GaleraOptions.of(context.layer))
+    _, dynamic_parameters = split_parameters(GaleraOptions.of(context.layer))
     script = render(
         __package__,
         "inspection.sql.j2",
-        # Only numbers and keywords are shown by the server as they were written.
-        expected={name: value if value.isalnum() else "" for name, value in parameters.items()},
+        # The server may reformat values other than numbers and keywords, so such values cannot be compared.
+        expected={name: value if value.isalnum() else "" for name, value in dynamic_parameters.items()},
         has_sites=bool(context.spec.sites),
         keys_query=KEYS_QUERY,
     )
-    return (inspector.make_inspection(names.client_argv("mariadb", *_OPTIONS), script),)
+    return (inspector.make_inspection(names.client_argv("mariadb", *_CLIENT_OPTIONS), script),)

@@ -27,7 +27,8 @@ def read_stall_estimate(output: Output) -> Reading:
     """Parse lines of table name and size in bytes. The reading's reason estimates the time to alter each table."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=f"{_STALL_WARNING}. The sizes of the tables are unknown")
-    sizes = [(name, int(size)) for name, size in (line.split("\t") for line in output.stdout.splitlines())]
+    rows = (line.split("\t") for line in output.stdout.splitlines())
+    sizes = [(name, int(size)) for name, size in rows]
     estimates = [
         f"{size / COPIED_BYTES_PER_S:.0f} s for {name} ({size // 2**20} MB)"
         for name, size in sizes

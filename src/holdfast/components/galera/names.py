@@ -1,4 +1,8 @@
-"""The names and ports of a layer. `service/layer_names.py` has those that the programs on its hosts need too."""
+"""The names and ports of a Galera layer. Names that programs on servers also need are in `service/layer_names.py`.
+
+Several layers can share a host. The *first layer* uses the names and ports of Debian's package; every other layer
+gets its own.
+"""
 
 from typing import NamedTuple
 
@@ -9,7 +13,7 @@ from holdfast.model.first_layers import distinguishing_name, port_slot
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer, Spec
 
-# The names of the first layer, and of Debian's package.
+# The names of the first layer.
 STANDARD = GaleraNames()
 # The ports of all other layers begin here.
 FIRST_PORT = 30000
@@ -47,7 +51,7 @@ def ports_of(spec: Spec, layer: Layer) -> GaleraPorts:
 
 
 def names_of(spec: Spec, layer: Layer) -> GaleraNames:
-    """Return the names of a layer."""
+    """Return the user, unit and path names of a layer."""
     return GaleraNames(distinguishing_name(spec, layer))
 
 

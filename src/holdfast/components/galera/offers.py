@@ -37,6 +37,7 @@ def _format_url(login: SqlLogin, port: int) -> str:
 def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int) -> SqlTerms:
     """Return the connection details and health checks for clients and their routers."""
     all_write = options.writers == "all"
+    _, dynamic_parameters = split_parameters(options)
     return SqlTerms(
         environment=database_variables,
         leader=HttpCheck(status_port, "/serves" if all_write else "/writer"),
@@ -53,7 +54,7 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
         ),
         dump_command=names.client_argv("mariadb-dump", *DUMP_OPTIONS),
         import_account=names.tool_argv("import_account"),
-        max_sessions=int(split_parameters(options)[1]["max_connections"]),
+        max_sessions=int(dynamic_parameters["max_connections"]),
         all_write=all_write,
         standalone_program=_render_standalone_script(options),
     )
@@ -61,9 +62,10 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
 
 def _render_standalone_script(options: GaleraOptions) -> str:
     """Return the script that runs a staging copy's server, with the parameters that affect SQL semantics."""
-    parameters = {name: text.strip("'") for group in split_parameters(options) for name, text in group.items()}
+    startup_parameters, dynamic_parameters = split_parameters(options)
+    parameters = {name: text.strip("'") for name, text in {**startup_parameters, **dynamic_parameters}.items()}
     server_options = [f"--{name}={text}" for name, text in parameters.items() if _AFFECTS_SQL.match(name)]
-    # The staging server cannot access production's temporary folder.
+    # The tmpdir options are left out, because the staging server cannot access production's temporary folder.
     server_options += [
         option for option in copy_options(options) if option not in server_options and "tmpdir=" not in option
     ]

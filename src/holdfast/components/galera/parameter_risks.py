@@ -106,7 +106,10 @@ _STALE_READS = Risk("wsrep_sync_wait", one_of("0"), "with several writers, a rea
 
 
 def parameter_risks(layer: Layer, parameters: Mapping[str, Scalar], all_write: bool) -> Iterator[Finding]:
-    """Yield a finding for each harmful parameter value. The parameters must already be valid."""
+    """Yield a finding for each harmful parameter value. The parameters must already be valid.
+
+    ``all_write`` means that every member takes writes.
+    """
     values = {
         normalize_name(name): (format_value(name, value) or "").strip("'").lower()
         for name, value in parameters.items()

@@ -15,7 +15,7 @@ _INTEGER = re.compile(r"([-+]?[0-9]+)([KMGTPE]?)", re.IGNORECASE)
 _REAL = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)")
 _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", "0": "OFF"}
 # The characters that a value must not contain. A value is written both to option files and into SQL statements, and
-# the two treat these characters differently.
+# the two formats treat these characters differently.
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
 # The variables that Holdfast manages itself. Maps the reason shown to the user to a pattern of variable names.
@@ -86,10 +86,11 @@ def load_catalogue() -> Mapping[str, Parameter]:
 
 
 def _parse_entry(name: str, kind: str, takes_effect: str, constraints: str = "") -> Parameter:
+    needs_restart = takes_effect == "restart"
     if kind in ("enum", "set"):
-        return Parameter(name, kind, takes_effect == "restart", tuple(constraints.split(",")))
+        return Parameter(name, kind, needs_restart, values=tuple(constraints.split(",")))
     minimum, maximum = map(float, constraints.split() or (0, 0))
-    return Parameter(name, kind, takes_effect == "restart", (), minimum, maximum)
+    return Parameter(name, kind, needs_restart, minimum=minimum, maximum=maximum)
 
 
 def normalize_name(name: str) -> str:

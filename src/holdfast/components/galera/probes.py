@@ -49,7 +49,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
-    """Return the watch that asks the server whether it is the writer.
+    """Return the watch (a query that is repeated during a drill) that asks the server whether it is the writer.
 
     The query first waits until the server has caught up with its cluster, so a partitioned server does not answer.
     """

@@ -1,4 +1,4 @@
-"""Turn the output of the probes into readings."""
+"""Turn the output of the probes into readings. A reading is the health of one member."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -26,7 +26,7 @@ def read_member(
     ``is_alone`` means that the cluster has no other member. A lone member cannot be rebuilt, so its corruption is
     only a warning, and does not block changes to the cluster.
     """
-    # `@stored_keys` on `MemberState` translates the keys: "why" is its ``reason``, for example.
+    # Some JSON keys differ from the field names of `MemberState`: "why" is ``reason``, "state" is ``wsrep_state``.
     state = parse_json_object(answer.get("body", ""))
     reading = _read_phase_and_role(answer, state, force_command, convert_command)
     reading = _add_corruption_and_drift(reading, state, rebuild_command, is_alone)
@@ -57,11 +57,11 @@ def _read_phase_and_role(answer: Answer, state: dict[str, Any], force_command: s
     if state["state"] not in (_DONOR, _SYNCED) or not state["role"]:
         reason = ", and ".join(filter(None, ("is catching up with the cluster", state.get("trouble"))))
         return Reading(State.STARTING, reason=reason, facts=facts, is_full_copy=True)
-    slow_change = state.get("applying") and f"all writes wait while it applies {state['applying']}"
+    slow_change = f"all writes wait while it applies {state['applying']}" if state.get("applying") else ""
     if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
         remedy = "wait: a replicated change cannot be aborted. If this member is stuck, the others go on without it"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
-    # All members have the same keys, so only the writer reports them.
+    # All members have used the same share of their AUTO_INCREMENT ranges, so only the writer reports its limits.
     usage = state.get("limits", {}) if state["role"] == "writer" else {}
     warnings = by_code((*_warn_of_unsafe_tables(state.get("tables", {}), convert_command), *warn_of_limits(usage)))
     return Reading(State.OK, state["role"], facts=facts | usage, warnings=warnings)
@@ -130,7 +130,8 @@ def read_archive(answer: Answer) -> Reading:
 
 
 def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[CodedWarning]:
-    timer_ran_at, repositories = progress.get("at", 0), progress.get("places", {})
+    timer_ran_at = progress.get("at", 0)
+    repositories = progress.get("places", {})
     yield from status.stalled_timer_warnings(timer_ran_at, now)
     # In a repository's state, "backup" is the time of its last backup, and "why" is its error.
     if repositories and not any(
@@ -145,6 +146,7 @@ def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterato
             problem = f"the binlog on {repository} has a gap, and nothing after it can be restored from there"
             yield Code.ARCHIVING_FAILING, f"{problem} until the next backup: holdfast backup run makes one"
         yield from status.overdue_backup_warnings(f"on {repository}", repository_state["backup"], now)
+    # At the top level, "backup" is the last run of full backups, and "wrong" holds its errors.
     last_run_errors = progress.get("backup", {}).get("wrong", {})
     for repository, reason in last_run_errors.items():
         yield from status.failed_backup_warnings(f"on {repository}", reason)

@@ -27,9 +27,9 @@ from holdfast.model.task import Task
 
 # `HOLD_TIMEOUT_S` must be longer than the limit for stopping a member (`STOP_TIMEOUT_S` in `service/restore.py`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
-# Phases of a restore, as the restoring member reports them. In the phase `HELD` the members stop, and are held back
-# from starting until the restored data is in place.
-HELD, RESTORED, DONE = "restores", "restored", "done"
+# Phases of a restore, as the restoring member reports them. In the phase `RESTORING` all members are on *hold*: they
+# stop, and do not start again until the restored data is in place.
+RESTORING, RESTORED, DONE = "restores", "restored", "done"
 
 
 def search(context: Context, request: str) -> TargetSearch:
@@ -73,6 +73,7 @@ def restore(
     # may have the last commit, and after a power cut their positions are unknown.
     archiving_hosts = {last_host, job.get("former")}
     job["former"] = last_host
+    # The restoring member stops first, and ``last_host`` stops last.
     stop_order = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
     jobs_by_host = {host: job | {"former": host} for host in archiving_hosts}
     hold_tasks = (_hold_task(context, restorer, jobs_by_host.get(context.host.name, job)) for context in stop_order)
@@ -80,7 +81,10 @@ def restore(
 
 
 def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
-    """Return the host whose binlog will have the last commit. The choice may change when a restore is resumed."""
+    """Return the host that must stop last, so that its binlog has the last commit.
+
+    The choice may change when a restore is resumed.
+    """
     if serving_hosts := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, so prefer any other serving host, ideally the writer.
         return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
@@ -127,7 +131,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
         # The fact "server" is set if the server was stopped by hand. The task must still run: it starts the
         # server again, because the restoring member cannot bootstrap until every member has answered.
         is_waiting = not (reading.role or reading.timed_out or reading.facts.get("server"))
-        is_held = phase == HELD and is_waiting and not must_archive
+        is_held = phase == RESTORING and is_waiting and not must_archive
         return [] if is_held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(

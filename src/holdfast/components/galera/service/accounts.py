@@ -5,6 +5,7 @@ import re
 import sys
 from contextlib import closing
 from hashlib import sha1
+from typing import NamedTuple
 
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
@@ -28,6 +29,14 @@ REPLICATION_PRIVILEGES = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHO
 TIME_ZONES_COMMAND = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
 
 
+class GrantPatterns(NamedTuple):
+    """The names of an account's databases, escaped for GRANT, which treats an unescaped _ as a wildcard."""
+
+    database: str
+    import_database: str
+    replaced_database: str
+
+
 def hash_password(password: str) -> str:
     """Return a password's hash for mysql_native_password, the best method that PHP's own client supports."""
     return "*" + sha1(sha1(password.encode()).digest()).hexdigest().upper()  # noqa: S324
@@ -49,7 +58,7 @@ def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
         # This locked account loads dumps; see `import_account.py`.
         extra_statements = [
             f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
-            f"GRANT ALL PRIVILEGES ON `{grant_patterns(name)[1]}`.* TO {importer}",
+            f"GRANT ALL PRIVILEGES ON `{grant_patterns(name).import_database}`.* TO {importer}",
         ]
     return (
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
@@ -60,10 +69,10 @@ def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
     )
 
 
-def grant_patterns(name: str) -> tuple[str, ...]:
-    """Return the names of an account's databases as GRANT patterns, in which an unescaped _ is a wildcard."""
+def grant_patterns(name: str) -> GrantPatterns:
+    """Return the patterns that match exactly the databases of the account ``name``."""
     escaped = name.replace("_", r"\_")
-    return escaped, f"{escaped}-import", f"{escaped}-replaced"
+    return GrantPatterns(escaped, f"{escaped}-import", f"{escaped}-replaced")
 
 
 def find_outdated_accounts(session: Session, passwords: dict[str, list[str]]) -> list[str]:
@@ -76,14 +85,15 @@ def find_outdated_accounts(session: Session, passwords: dict[str, list[str]]) ->
         user: set(re.findall(r"\*[0-9A-F]{40}", authentication))
         for user, _, authentication in (row.partition(" ") for row in rows)
     }
-    return [
-        name
-        for name, user_passwords in passwords.items()
-        if actual_hashes.get(name) != set(map(hash_password, user_passwords))
-        or name not in databases
-        or not {f"{name} {pattern}" for pattern in grant_patterns(name)} <= {*grants}
-        or (name != REPLICATION_ACCOUNT and f"{name}-import {grant_patterns(name)[1]}" not in grants)
-    ]
+    outdated = []
+    for name, user_passwords in passwords.items():
+        expected_grants = {f"{name} {pattern}" for pattern in grant_patterns(name)}
+        if name != REPLICATION_ACCOUNT:
+            expected_grants.add(f"{name}-import {grant_patterns(name).import_database}")
+        has_passwords = actual_hashes.get(name) == set(map(hash_password, user_passwords))
+        if not (has_passwords and name in databases and expected_grants.issubset(grants)):
+            outdated.append(name)
+    return outdated
 
 
 def has_stale_replication_account(session: Session, passwords: dict[str, list[str]]) -> bool:
@@ -113,7 +123,9 @@ def wait_for_server(facts: GaleraFacts) -> None:
         if state.phase == READY:
             seed = next((peer.seed for peer in fetch_states(facts, facts.members).values() if peer.seed), seed)
     print(state.reason or "the server does not answer")
-    sys.exit(os.EX_TEMPFAIL if state.phase != READY or seed.backup_description else 1)
+    # A member in the phase READY waits for other members. That is temporary only if a backup is being restored.
+    may_succeed_later = state.phase != READY or seed.backup_description
+    sys.exit(os.EX_TEMPFAIL if may_succeed_later else 1)
 
 
 def main(facts: GaleraFacts, session: Session, action: str) -> None:

@@ -8,6 +8,8 @@ list --from FOLDER   print the contents of another site's folder in the off-site
 
 One member, the archiver, does this for the whole cluster (`roles.choose_archiver`). While the archiver is joining
 the cluster, another member archives the binlog in its place.
+
+A *history* is the life of a cluster from one restore to the next. Galera identifies it by the cluster's UUID.
 """
 
 import sys
@@ -97,7 +99,7 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
     # full backup would slow that member down, so the backup waits for the usual archiver, even if it becomes overdue.
     is_source = bool(repositories) and is_backup_source(facts, state)
-    # A corrupt member keeps reporting its failed backup until it is rebuilt.
+    # A corrupt member does not leave its failed backup to another member: it reports the failure until it is rebuilt.
     is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
     last_run = read_progress().last_run
     failures = unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
@@ -180,7 +182,8 @@ def upload_binlogs(
             upload(facts, repository, "log", binlog.name, tags, "cat", binlog.path)
         except HostError as error:
             return replace(state, last_archived=last_archived, has_gap=has_gap, error=str(error))
-        last_archived, has_gap = binlog.last_number, has_gap or binlog.after_number > last_archived
+        has_gap = has_gap or binlog.after_number > last_archived
+        last_archived = binlog.last_number
     return replace(state, last_archived=last_archived, has_gap=has_gap, updated_at=time.time())
 
 
@@ -241,7 +244,7 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
 
 def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
     """Make a full backup in one repository. Raises HostError."""
-    # mariadb-backup silently copies a zeroed page, and such backups would displace the clean ones.
+    # Refuse corrupt data: mariadb-backup silently copies a zeroed page, and such backups would displace clean ones.
     if damage := fetch_state(facts, facts.host).damage:
         raise HostError(f"the data is corrupt: {damage}")
     tags = (f"history={history}", f"after={read_last_transaction()}")
@@ -265,8 +268,9 @@ def back_up_now(facts: GaleraFacts) -> None:
 
 def list_repositories(facts: GaleraFacts, *, archive_first: bool) -> list[dict[str, object]]:
     """Describe every repository. With ``archive_first``, archive new binlog and report its failures."""
-    state, problems = fetch_state(facts, facts.host), {}
-    # The writer uploads its binlog as well, because after a state transfer the archiver lacks all earlier binlog.
+    state = fetch_state(facts, facts.host)
+    problems = {}
+    # The writer uploads too, because an archiver that has received a state transfer lacks the binlog from before it.
     if archive_first and (state.role == WRITER or is_archiver(facts, state)):
         new_states = archive_binlogs(facts, state.cluster, relist=True)
         problems = {name: new_state.error for name, new_state in new_states.items()}
@@ -292,7 +296,7 @@ def list_corruption_failures(host: str, last_run: BackupRun, catalog: Sequence[C
 def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
     """Describe another site's folder in every off-site repository."""
     catalog, errors = read_catalog(facts, folder)
-    # Only off-site repositories have a colon in their name.
+    # Only off-site repositories have a colon in their name. This site has run no restore test on those backups.
     return [
         describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
         for name in facts.repositories
@@ -308,9 +312,8 @@ def describe_repository(repository: str, catalog: Sequence[CatalogEntry], proble
     """
     entries = [entry for entry in catalog if entry.repository == repository]
     full_backups = sorted((entry for entry in entries if entry.is_full), key=lambda entry: entry.ended_at)
-    test_results = [
-        not backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested_at) if backup.tested_at
-    ]
+    tested_backups = [backup for backup in full_backups if backup.tested_at]
+    test_results = [not backup.fault for backup in sorted(tested_backups, key=lambda backup: backup.tested_at)]
     return {
         "place": repository,
         "fault": repository_fault(full_backups[-1].id, full_backups[-1].fault, test_results) if full_backups else "",

@@ -29,8 +29,9 @@ LOCK_TIMEOUT_S = 600.0
 )
 @dataclass(frozen=True, slots=True)
 class RepositoryState:
-    """The state of one repository's backups and binlog for one ``history`` (see `catalog.py`). Times are Unix times.
+    """The state of one repository's backups and binlog. Times are Unix times.
 
+    - ``history``: the cluster UUID of the data that this state describes. The UUID changes with every restore.
     - ``updated_at``: when this state was last known to be correct.
     - ``last_archived``: the last transaction that the repository can restore; None if it has no backup.
     - ``last_backup_at``: when its newest backup began.

@@ -9,6 +9,7 @@ import struct
 from base64 import b64encode
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from holdfast.host.errors import HostError
 
@@ -18,7 +19,8 @@ _EVENT_HEADER = struct.Struct("<IBIIIH")
 # The type codes of events. An XID event is a commit.
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
-# Events that describe the file itself, or carry comments or session values. Galera does not replicate them either.
+_ALL_EVENTS = range(256)
+# Events that describe the file itself, or carry comments or session values. Like Galera, a replay skips them.
 _SKIPPED_EVENTS = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
 # A statement's changes are logged as one or more row events. This flag marks the last of them.
 _STATEMENT_END_FLAG = 1
@@ -60,14 +62,23 @@ class BinlogHeader:
     after_number: int
 
 
+class _Event(NamedTuple):
+    type_code: int
+    timestamp: int
+    server_id: int
+    start_offset: int
+    end_offset: int
+    body: bytes
+
+
 def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:
     """Parse the header of a file. ``binlog`` may be just the start of the file. Raises HostError."""
     created_at, after_number = 0, 0
-    for event_type, timestamp, _, _, body in _read_events(binlog, (_FORMAT, _GTID_LIST)):
-        if event_type == _FORMAT:
-            created_at = timestamp
-        elif event_type == _GTID_LIST:
-            after_number = _last_number_in_gtid_list(body, domain)
+    for event in _read_events(binlog, (_FORMAT, _GTID_LIST)):
+        if event.type_code == _FORMAT:
+            created_at = event.timestamp
+        elif event.type_code == _GTID_LIST:
+            after_number = _last_number_in_gtid_list(event.body, domain)
             break
     return BinlogHeader(created_at, after_number)
 
@@ -77,8 +88,8 @@ def read_domain(binlog: bytes) -> int:
 
     It is read from the server_id of the first event, because a site's servers use their domain as their id.
     """
-    for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
-        return int(_EVENT_HEADER.unpack_from(binlog, begin)[2])
+    for event in _read_events(binlog, (_FORMAT,)):
+        return event.server_id
     raise HostError("the file is not a binlog")
 
 
@@ -87,9 +98,10 @@ def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
 
     An incomplete last transaction is left out. It is either still being written, or a power cut interrupted it.
     """
+    # The number, start time and start offset of the transaction that is being read.
     current: tuple[int, int, int] | None = None
     drop_description, is_standalone = "", False
-    for event_type, timestamp, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
+    for event_type, timestamp, _, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
         if event_type == _GTID:
             number, gtid_domain, flags = struct.unpack_from("<QIB", body)
             current = (number, timestamp, begin) if gtid_domain == domain else None
@@ -110,7 +122,7 @@ def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iter
     events only in base64, as BINLOG statements, and never as SQL text.
     """
     table_maps, rows = bytearray(), bytearray()
-    for event_type, _, begin, end, body in _read_events(binlog, range(256)):
+    for event_type, _, _, begin, end, body in _read_events(binlog, _ALL_EVENTS):
         if event_type in _SKIPPED_EVENTS or not (event_type == _FORMAT or start_offset <= begin < end_offset):
             continue
         if event_type == _GTID:
@@ -157,19 +169,19 @@ def describe_drop(database: str, statement: bytes) -> str:
     return f"{keywords} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
 
 
-def _read_events(binlog: bytes, event_types: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
-    """Yield (type, time, start offset, end offset, body) for complete events of these types. Raises HostError."""
+def _read_events(binlog: bytes, event_types: Container[int]) -> Iterator[_Event]:
+    """Yield the complete events of the given types. Raises HostError."""
     if binlog[: len(MAGIC)] != MAGIC:
         raise HostError("the file is not a binlog")
     begin, total_bytes = len(MAGIC), len(binlog)
     while begin + _EVENT_HEADER.size <= total_bytes:
-        timestamp, event_type, _, size, _, _ = _EVENT_HEADER.unpack_from(binlog, begin)
+        timestamp, event_type, server_id, size, _, _ = _EVENT_HEADER.unpack_from(binlog, begin)
         end = begin + size
         # After a power cut the rest of a file may be zeros.
         if size < _EVENT_HEADER.size or end > total_bytes:
             return
         if event_type in event_types:
-            yield event_type, timestamp, begin, end, binlog[begin + _EVENT_HEADER.size : end]
+            yield _Event(event_type, timestamp, server_id, begin, end, binlog[begin + _EVENT_HEADER.size : end])
         begin = end
 
 

@@ -50,7 +50,8 @@ def list_binlog_paths() -> list[Path]:
 
 def describe_files(domain: int) -> Iterator[LocalBinlog]:
     """Yield this host's binlog files, oldest first."""
-    paths, headers = list_binlog_paths(), []
+    paths = list_binlog_paths()
+    headers = []
     for path in paths:
         with path.open("rb") as file:
             headers.append(read_binlog_header(file.read(HEAD_BYTES), domain))
@@ -67,7 +68,7 @@ def describe_files(domain: int) -> Iterator[LocalBinlog]:
 def clip_to_takeover(takeover_number: int, binlogs: Iterable[LocalBinlog]) -> list[LocalBinlog]:
     """Return the files, clipped to begin at the transaction with which this site took over from the other site.
 
-    Earlier transactions have other numbers at the other site, so they must not be archived with this history.
+    Earlier transactions have different numbers at the other site, so they must not be archived with the later ones.
     """
     return [
         replace(binlog, after_number=takeover_number, name=f"{binlog.name}-{takeover_number}")
@@ -90,7 +91,10 @@ def read_takeover(state_file: Path, binlogs: Iterable[LocalBinlog]) -> int:
 
 
 def find_last_drop(domain: int) -> dict[str, Any]:
-    """Describe the last transaction that dropped or truncated user data; return {} if there is none."""
+    """Describe the last transaction that dropped or truncated user data; return {} if there is none.
+
+    The keys are "before" (the transaction's number), "at" (its time) and "what" (its description).
+    """
     for path in reversed(list_binlog_paths()):
         transactions = read_transactions(path.read_bytes(), domain)
         if drops := [transaction for transaction in transactions if is_user_data_drop(transaction.drop_description)]:
@@ -136,9 +140,12 @@ def main(facts: GaleraFacts, action: str, *args: str) -> None:
     if action == "files":
         takeover_number = 0
         if facts.site_report_file:
+            # In the report that `site.py` writes, "opened" is the transaction at which this site took over.
             takeover_number = json.loads(Path(facts.site_report_file).read_text())["details"]["opened"]
         binlogs = list(describe_files(facts.gtid_domain))
-        takeover_number = max(takeover_number or read_takeover(TAKEOVER_FILE, binlogs), read_import_takeover())
+        takeover_number = takeover_number or read_takeover(TAKEOVER_FILE, binlogs)
+        # The cutover of a live import counts as a takeover too.
+        takeover_number = max(takeover_number, read_import_takeover())
         print(records.to_json(clip_to_takeover(takeover_number, binlogs)))
     elif action == "drop":
         print(json.dumps(find_last_drop(facts.gtid_domain)))

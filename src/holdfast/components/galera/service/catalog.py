@@ -92,16 +92,18 @@ def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_
     Raises NoBackupError, whose message includes the ``errors`` of the repositories that did not answer.
     """
     starts = [(entry.created_at or entry.started_at, entry.history) for entry in catalog]
-    earlier_starts = [start for start in starts if start[0] <= unix_time]
+    earlier_starts = [(started_at, history) for started_at, history in starts if started_at <= unix_time]
     if not earlier_starts:
         raise NoBackupError("; ".join(("no backup is that old", *errors.values())))
-    return max(earlier_starts)[1]
+    _, latest_history = max(earlier_starts)
+    return latest_history
 
 
 def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str]) -> CatalogEntry | None:
     """Return the backup with which to fill an empty cluster; None when the cluster is certainly new.
 
-    ``errors``: why repositories did not answer. Raises NoBackupError if there may be backups, but none is usable.
+    ``errors`` has the error of each repository that did not answer. Raises NoBackupError if there may be backups, but
+    none is usable.
     """
     if full_backups := [entry for entry in catalog if entry.is_full]:
         newest = max(full_backups, key=lambda entry: entry.ended_at)
@@ -176,7 +178,10 @@ def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEnt
 
 
 def without_newest_backup(catalog: Sequence[CatalogEntry], history: str) -> Sequence[CatalogEntry]:
-    """Return the catalog without a history's newest backup, unless the binlog after the previous one has a gap."""
+    """Return the catalog without a history's newest backup, so that a recovery starts from the previous backup.
+
+    The catalog is returned unchanged if there is no previous backup, or if the binlog after that backup has a gap.
+    """
     full_backups = sorted(select_full_backups(catalog, history), key=lambda entry: entry.ended_at)
     if len(full_backups) < 2 or has_gap_after(catalog, full_backups[-2]):
         return catalog

@@ -53,9 +53,10 @@ CREATE_OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHA
 def prefixed_name(prefix: str, table: str) -> str:
     """Return the name of a table's old or new version. A name that is too long is shortened with a hash."""
     name = prefix + table
-    return (
-        name if len(name) <= MAX_NAME_LENGTH else name[: MAX_NAME_LENGTH - 8] + sha256(name.encode()).hexdigest()[:8]
-    )
+    if len(name) <= MAX_NAME_LENGTH:
+        return name
+    digest = sha256(name.encode()).hexdigest()[:8]
+    return name[: MAX_NAME_LENGTH - len(digest)] + digest
 
 
 def query_schema(
@@ -129,7 +130,7 @@ def confined_user(session: Session, database: str) -> Iterator[str]:
     user = f"{name}@localhost"
     session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
     try:
-        session.query(f"GRANT ALL ON {identifier(grant_patterns(database)[0])}.* TO {user}", DATA_TIMEOUT_S)
+        session.query(f"GRANT ALL ON {identifier(grant_patterns(database).database)}.* TO {user}", DATA_TIMEOUT_S)
         yield name
     finally:
         session.query(f"DROP USER {user}", DATA_TIMEOUT_S)
@@ -149,7 +150,7 @@ def finish_conversion(session: Session, database: str, table: str) -> str:
     columns = ", ".join(map(identifier, column_names))
     with confined_user(session, database) as user, closing(Session(user=user)) as confined_session:
         confined_session.query(SESSION_SETTINGS)
-        # CREATE TABLE … LIKE would fail on members that lack the old table.
+        # Copy the definition as text, because CREATE TABLE … LIKE would fail on members that lack the old table.
         definition = confined_session.run(f"SHOW CREATE TABLE {old_table}", DATA_TIMEOUT_S)[0][1] or b""
         head = f"CREATE TABLE {identifier(old_name)}".encode()
         confined_session.run(
@@ -198,7 +199,8 @@ def convert(facts: GaleraFacts, session: Session) -> bool:
     for name, state in fetch_states(facts, facts.other_members).items():
         for table_name in state.tables.unreplicated:
             print(f"{table_name} is not replicated: its rows on {name} are not copied, and stay in {OLD_PREFIX}*")
-    for database, table in (*unfinished, *((schema, name) for schema, name, *_ in find_unsafe_tables(session))):
+    unsafe_tables = [(schema, name) for schema, name, *_ in find_unsafe_tables(session)]
+    for database, table in (*unfinished, *unsafe_tables):
         try:
             if (member := unfinished.get((database, table), facts.host)) != facts.host:
                 raise HostError(f"its conversion began on {member}, which has its rows: make {member} the writer")
@@ -220,7 +222,8 @@ def drop_old(session: Session, *, force: bool) -> bool:
     replicated_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE replicated")
     tables = session.rows("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES", 60.0)
     kept_count = 0
-    for table in (row for row in tables if row[1].startswith(OLD_PREFIX)):
+    old_tables = [(database, name) for database, name in tables if name.startswith(OLD_PREFIX)]
+    for table in old_tables:
         if table in needed_tables or not (force or table in replicated_tables):
             reason = UNFINISHED_REASON if table in needed_tables else UNREPLICATED_REASON
             print(f"{'.'.join(table)}: kept: {reason}", flush=True)

@@ -1,7 +1,7 @@
 """Detect damaged pages, and mark this member's data as corrupt.
 
 MariaDB reports damage only in its log, where an application can plant text. So log lines about damage are mere hints.
-The script that filters the server's log copies them to the folder `HINTS`, and so does a failed ``mariadb-backup``.
+They are collected in the folder `HINTS`, both from the server's log and from the log of a failed ``mariadb-backup``.
 Only two things count as evidence: a wrong checksum on disk, and an error when this module reads an index.
 """
 
@@ -38,7 +38,10 @@ _INDEXES_QUERY = """SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME FROM information
 
 
 def compute_crc32c(data: bytes) -> int:
-    """Return InnoDB's checksum. Python has only CRC-32, and innochecksum refuses the ibdata1 of a running server."""
+    """Return the CRC-32C checksum, which InnoDB uses for its pages.
+
+    Python's library has only CRC-32, and the tool innochecksum refuses to read the ibdata1 of a running server.
+    """
     checksum = 0xFFFFFFFF
     for byte in data:
         checksum ^= byte
@@ -65,6 +68,7 @@ def check_page(data_dir: Path, hint: str) -> str:
     if not is_supported or (path.name == "ibdata1" and number in _DOUBLEWRITE_PAGES):
         return ""
     page = read_page(path, number)
+    # A page of zeros may simply be unused. Any other page ends with its checksum.
     if not any(page) or compute_crc32c(page[:-4]) == int.from_bytes(page[-4:]):
         return ""
     # Read the page again, because the server may have been writing it during the first read.
@@ -77,7 +81,8 @@ def scan_indexes(session: Session, hints: str) -> str:
 
     Unlike `check_page`, this finds zeroed pages, damaged compressed pages, and truncated or missing files.
     """
-    indexes = sorted(session.rows(_INDEXES_QUERY, DATA_TIMEOUT_S), key=lambda row: f"{row[0]}/{row[1]}" not in hints)
+    # Hints name a table as DATABASE/TABLE.
+    indexes = sorted(session.rows(_INDEXES_QUERY, DATA_TIMEOUT_S), key=lambda row: "/".join(row[:2]) not in hints)
     for database, table, index in indexes:
         # FORCE INDEX fails on a view. So an application cannot replace the table with a view that fakes a damage
         # error.

@@ -3,7 +3,7 @@
 The old data moves to a quarantine folder, unless a restore has made it obsolete. The last argument gives the reason:
 
 transfer  an SST begins. MariaDB's own script is configured not to delete tables, so this program removes them
-rebuild   an operator has asked for a new copy, so the old one is deleted if the disk cannot hold both
+rebuild   an operator has asked for a new copy, so the old data is deleted if the disk cannot hold both copies
 seeded    `seed.py` has filled the database from the backups; the data that it replaced belonged to no cluster
 
 Each step may be interrupted and repeated.
@@ -81,7 +81,8 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
 def move_tree(source: Path, target: Path) -> None:
     """Move a file or directory. Raises OSError.
 
-    A directory that cannot be renamed is moved entry by entry. Overlayfs cannot rename lower-layer directories.
+    A directory that cannot be renamed is moved entry by entry. This happens on overlayfs, which cannot rename the
+    directories of its lower layer.
     """
     try:
         files.move(source, target)

@@ -34,9 +34,9 @@ from .state import NO_CLUSTER, LastView, MemberState
 # The phases of a member. It `RUNS` in the cluster, or is stopped and `READY` to start, or is `RESTORING` a backup for
 # the whole cluster. In any other case it is `BUSY`.
 RUNS, READY, BUSY, RESTORING = "runs", "ready", "busy", "restores"
-# How long a joiner waits without a donor before it is restarted. `STRANDED_S` applies while another member is waiting
-# to bootstrap. Otherwise `NO_DONOR_S` applies, which is long: the donor may merely be slow to answer, and a restart
-# would abort a transfer that takes hours.
+# A joining member is restarted if it has had no donor for its state transfer for too long. The limit is `STRANDED_S`
+# while another member is waiting to bootstrap. Otherwise it is `NO_DONOR_S`, which is long: the donor may merely be
+# slow to answer, and a restart would abort a transfer that takes hours.
 STRANDED_S, NO_DONOR_S = 15.0, 120.0
 
 
@@ -58,7 +58,9 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, MemberS
     ``member_names`` lists all members in their configured order. ``answers`` has the state of each member that
     answered, including the one on ``host``.
     """
-    names, original_answers, answers = tuple(member_names), answers, ignore_obsolete_data(answers)
+    names = tuple(member_names)
+    original_answers = answers
+    answers = ignore_obsolete_data(original_answers)
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORING]:
         return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:

@@ -72,8 +72,11 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
         del expected["binlog_expire_logs_seconds"]
     names = ", ".join(map(quoted, (*expected, "wsrep_provider_options")))
     actual = {row[0]: row[1] for row in session.rows(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")}
+    # The `_QUORUM_OPTIONS` are not variables of their own, but parts of wsrep_provider_options.
     actual |= re.findall(r"(pc\.\w+) = (\w+)", actual["wsrep_provider_options"])
-    return {name: (actual[name], value) for name, value in expected.items() if actual.get(name, value) != value}
+    return {
+        name: (actual[name], value) for name, value in expected.items() if name in actual and actual[name] != value
+    }
 
 
 def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
@@ -94,7 +97,7 @@ def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[se
         return set(map(hash_password, passwords[user])), grants
     # The last two cases are the accounts of imports and of `convert.py`, each confined to one database.
     if host == "%" and (owner in passwords or _APPLICATION.fullmatch(owner)) and purpose in ("import", "trial"):
-        return None, {f"access to {grant_patterns(user)[0]}"}
+        return None, {f"access to {grant_patterns(user).database}"}
     if host == "localhost" and user.startswith("holdfast_"):
         return {"unix_socket"}, {f"access to {pattern}" for name in passwords for pattern in grant_patterns(name)}
     return None
@@ -126,7 +129,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
     for account, grant in session.rows(_GRANTS_QUERY):
         grants.setdefault(account, set()).add(grant)
     for account in sorted(grants):
-        # The role PUBLIC cannot be dropped, only emptied.
+        # A role has no host after its "@". The role PUBLIC cannot be dropped, so it may exist, but without grants.
         allowed = (None, set[str]()) if account == "PUBLIC@" else allowed_access(account, passwords)
         if allowed is None:
             if not is_former_application(account, grants[account]):
@@ -136,7 +139,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
         if allowed_logins is not None and logins.get(account, set()) - allowed_logins:
             yield f"{account} has another password or login method"
         if account not in _ADMINISTRATORS and (extra := sorted(grants[account] - allowed_grants - {"USAGE"})):
-            yield f"{account} was granted {', '.join(extra[:3])}{' and more' if extra[3:] else ''}"
+            yield f"{account} was granted {', '.join(extra[:3])}{' and more' if len(extra) > 3 else ''}"
 
 
 def find_drift(facts: GaleraFacts) -> Drift:

@@ -20,8 +20,10 @@ from .store import read_catalog
 
 def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
     """Recover a copy, and print a dump of one of its databases, without events. Raises HostError."""
-    catalog, dump_stream = read_catalog(facts, target.folder)[0], sys.stdout
+    catalog, _ = read_catalog(facts, target.folder)
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
+    # Standard output is reserved for the dump, so progress messages go to standard error.
+    dump_stream = sys.stdout
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as socket:
         # The dump must set the database's default collation, which an import may have changed. Otherwise tables that
         # are created later would get another collation, and could not be joined with the dumped ones.

@@ -16,7 +16,9 @@ from .layer_names import GaleraNames
 from .state import LastView
 
 # A process works for one layer. Its first argument is that layer's facts file, whose name identifies the layer.
-NAMES = GaleraNames("".join(re.findall(r"\bgalera-([a-z0-9-]+)\.json$", "".join(sys.argv[1:2]))))
+# The file is galera-LAYER.json, or galera.json for the first layer, which uses the names of Debian's package.
+_LAYER_MATCH = re.search(r"\bgalera-([a-z0-9-]+)\.json$", sys.argv[1]) if len(sys.argv) > 1 else None
+NAMES = GaleraNames(_LAYER_MATCH[1] if _LAYER_MATCH else "")
 USER, SOCKET = NAMES.user, NAMES.socket
 DATA, RUNTIME = Path(NAMES.data), Path(NAMES.runtime)
 LARGE_PACKETS = "--max-allowed-packet=1G"
@@ -29,7 +31,7 @@ SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
 # Written when this site takes over from the other site. It holds the number of the last transaction before the
-# takeover. Removing the other site keeps this file, because the binlog from before the takeover is kept too.
+# takeover. The file stays when the other site is removed, because the binlog from before the takeover stays too.
 TAKEOVER_FILE = DATA / "site-opened"
 # The folder of the copies that are restored beside the database. Its leading dot hides it from the server.
 COPIES = DATA / ".copies"
@@ -51,7 +53,8 @@ FORCED_BOOTSTRAP_FILE = RUNTIME / "forced.json"
 # Holds the UUID of a history that must not continue, because an operator has declared all other members lost
 # (`survivor.py`).
 ABANDONED_HISTORY_FILE = DATA / "abandoned-history"
-# When no member has data, the bootstrapping member creates this file to ask `seed.py` for data from the backups.
+# When no member has data, the bootstrapping member creates this file to request *seeding*: `seed.py` then fills the
+# database from the backups.
 SEED_WANTED = Path(NAMES.seed_wanted)
 # Once this file exists, the bootstrapping member may start with an empty database instead.
 START_EMPTY_FILE = RUNTIME / "empty"

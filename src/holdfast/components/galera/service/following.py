@@ -1,7 +1,8 @@
-"""Follow the old server of a live import; `model/live_import.py` describes the interface.
+"""Replicate from the old server during a live import, which moves a running website's database into the cluster.
 
-The writer copies a snapshot, and then becomes the old server's replica. Whenever the binlog cannot bring the copy up
-to date, the database is copied again.
+The writer copies a snapshot, and then *follows* the old server as its replica. Whenever the binlog cannot bring the
+copy up to date, the database is copied again. At the cutover the *fence* closes: triggers on the old server's tables
+then refuse all writes. `model/live_import.py` describes the interface.
 """
 
 import time
@@ -25,13 +26,13 @@ from .session import Session, identifier, quoted
 from .source_copy import DatabasePair
 from .source_session import TIMEOUT_S, SourceSession, list_tables
 
-# How long `follow` copies before it reports its progress, and how far behind a copy may be at a cutover.
+# How long `follow` copies before it reports its progress, and how long to wait for the replica to catch up.
 REPORT_INTERVAL_S, CATCH_UP_TIMEOUT_S = 15.0, 600.0
-# Rows are stored as the old server has them, valid or not.
+# Checks are switched off, so that rows are stored exactly as the old server has them, even if they are invalid.
 _TARGET_SETTINGS = """SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1, time_zone = '+00:00',
     foreign_key_checks = OFF, check_constraint_checks = OFF, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"""
 
-_OTHER_MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members WHERE node_name <> @@wsrep_node_name"
+_OTHER_MEMBERS_QUERY = "SELECT node_name FROM mysql.wsrep_cluster_members WHERE node_name <> @@wsrep_node_name"
 
 
 class GaleraFollower:
@@ -41,7 +42,7 @@ class GaleraFollower:
         self._job, self._old, self._new = job, old, new
         self._running_copy: Generator[str] | None = None
         self._compared_table_ids: list[tuple[str, ...]] | None = None
-        self._may_have_triggers = True
+        self._may_have_fence_triggers = True
 
     def examine(self) -> Examination:
         """Check the old database without changing anything."""
@@ -61,27 +62,31 @@ class GaleraFollower:
             return name == writer
 
     def follow(self) -> FollowState:
-        """Continue the copy, or see to it that this member replicates."""
+        """Continue copying the snapshot or, once it is copied, make sure that this member replicates."""
         with self._open() as pair:
             row = StateRow(pair.target, self._job.token)
             if row.state.has_ended or self._is_fenced(pair.source):
-                return FollowState(bool(row.state.file), detail="the old database is closed")
-            if self._may_have_triggers:
-                # A cancelled cutover leaves them behind, and the old site's own dumps would contain them.
+                return FollowState(is_copied=row.state.is_copied, detail="the old database is closed")
+            if self._may_have_fence_triggers:
+                # A cancelled cutover leaves the fence's triggers behind. They would end up in the old server's dumps.
                 self._old.run(source_changes.drop_triggers(self._job, may_fail=True))
-                self._may_have_triggers = False
+                self._may_have_fence_triggers = False
             if not row.exists:
                 row.create(ImportState(known_drift=self._find_drift(pair.target)))
-            self._allow_writes(pair.target, False)
-            if row.state.file:
+            self._set_write_access(pair.target, is_allowed=False)
+            if row.state.is_copied:
                 self._replicate(pair.target, row)
-            if not row.state.file:
+            # `_replicate` may have discarded the copy.
+            if not row.state.is_copied:
                 return self._continue_copy(row.state.reason)
             lag_s, problem = source_replica.read_lag(pair.target)
-            return FollowState(True, lag_s, problem=problem)
+            return FollowState(is_copied=True, lag_s=lag_s, problem=problem)
 
     def compare(self) -> tuple[str, ...]:
-        """Hold the replica at the position of a snapshot, and compare the two. A copy that differs is made again."""
+        """Compare the copy with a snapshot of the old database, and return the differences.
+
+        Replication is paused at the snapshot's position meanwhile. A copy that differs is discarded and made again.
+        """
         with self._open() as pair:
             row = self._catch_up(pair, CATCH_UP_TIMEOUT_S)
             self._compared_table_ids = pair.read_table_ids()
@@ -98,12 +103,12 @@ class GaleraFollower:
             return (*self._describe_new_drift(pair.target, row), *differences)
 
     def prepare_cutover(self) -> Fence:
-        """Update the statistics of the tables, install the open fence on the old server, and catch up."""
+        """Update the table statistics, install the fence on the old server without closing it, and catch up."""
         with self._open() as pair:
             tables = list_tables(pair.target, self._job.database)
             names = ", ".join(identifier(self._job.database, table) for table in tables)
             pair.target.query(f"ANALYZE TABLE {names}", DATA_TIMEOUT_S)
-        self._may_have_triggers = True
+        self._may_have_fence_triggers = True
         fence = source_changes.install_fence(self._job, self._old, tables)
         with self._open() as pair:
             self._catch_up(pair, CATCH_UP_TIMEOUT_S)
@@ -112,7 +117,7 @@ class GaleraFollower:
         return fence
 
     def drain(self, timeout_s: float) -> None:
-        """Apply the rest of the binlog, check the schema, copy the counters, and let the application write."""
+        """Apply the remaining binlog, check the schema, copy the AUTO_INCREMENT counters, and allow writes."""
         with self._open() as pair:
             if not (self._is_fenced(pair.source) and pair.has_fence_triggers()):
                 raise HostError("the old database is not closed")
@@ -124,10 +129,10 @@ class GaleraFollower:
                 raise HostError(problem)
             pair.copy_counters()
             self._record_takeover(pair.target, row)
-            self._allow_writes(pair.target, True)
+            self._set_write_access(pair.target, is_allowed=True)
 
     def stop(self, *, keep_data: bool) -> None:
-        """Return the database to the application. The import's row stays, so that no late call can copy again."""
+        """End the import, and let the application write. The state row stays, to keep late calls from copying."""
         self._end_copy()
         with self._open() as pair:
             row = StateRow(pair.target, self._job.token)
@@ -138,12 +143,12 @@ class GaleraFollower:
                 self._discard_copy(pair.target, row, "")
                 pair.target.query(f"CREATE OR REPLACE DATABASE {identifier(self._job.database)}", DATA_TIMEOUT_S)
                 self._record_takeover(pair.target, row)
-            self._allow_writes(pair.target, True)
+            self._set_write_access(pair.target, is_allowed=True)
             row.commit(replace(row.state, has_ended=True))
 
     @contextmanager
     def _open(self) -> Iterator[DatabasePair]:
-        """Yield new sessions. That of the old server connects only if it is used."""
+        """Yield new sessions on the old and the local server. The old server is not contacted until it is queried."""
         with closing(SourceSession(self._job)) as source, closing(self._open_local()) as target:
             target.query(_TARGET_SETTINGS, TIMEOUT_S)
             try:
@@ -165,20 +170,22 @@ class GaleraFollower:
         changes = (change for change in self._find_drift(target) if change not in row.state.known_drift)
         return [f"undo this change in the cluster, which the binlog may have made: {change}" for change in changes]
 
-    def _allow_writes(self, target: Session, is_allowed: bool) -> None:
-        """Let the application change rows, or forbid it. WordPress, for one, writes even for a health check."""
-        user, pattern = quoted(self._job.database), grant_patterns(self._job.database)[0]
+    def _set_write_access(self, target: Session, *, is_allowed: bool) -> None:
+        """Grant or revoke the application's write privileges. Some applications write even during a health check."""
+        user, pattern = quoted(self._job.database), grant_patterns(self._job.database).database
         query = f"SELECT Insert_priv FROM mysql.db WHERE User = {user} AND Db = {quoted(pattern)}"  # noqa: S608
         if (target.query(query, TIMEOUT_S) == ["Y"]) != is_allowed:
             privileges = f"INSERT, UPDATE, DELETE ON {identifier(pattern)}.*"
             statement = f"GRANT {privileges} TO {user}" if is_allowed else f"REVOKE {privileges} FROM {user}"
             target.query(statement, TIMEOUT_S)
-            # A session keeps the privileges that it began with.
+            # End the application's sessions, because a session keeps the privileges that it began with.
             target.query(f"KILL USER {user}", TIMEOUT_S)
 
     def _continue_copy(self, reason: str) -> FollowState:
-        """Copy for `REPORT_INTERVAL_S`. After an error, the next call begins again."""
-        copy, self._running_copy = self._running_copy or self._copy(), None
+        """Copy for `REPORT_INTERVAL_S`, and return the progress. ``reason`` is why the last copy was discarded."""
+        copy = self._running_copy or self._copy()
+        # If the copy raises an error, it stays forgotten, and the next call starts a new copy.
+        self._running_copy = None
         deadline_s = time.monotonic() + REPORT_INTERVAL_S
         for progress in copy:
             if time.monotonic() > deadline_s:
@@ -197,6 +204,7 @@ class GaleraFollower:
             source_check.require_followable(pair.source, self._job.source_database)
             position, row = pair.source.begin_snapshot(), StateRow(pair.target, self._job.token)
             gtids = pair.source.read_gtids(position)
+            # Committing the unchanged state fails if another member has taken over the import.
             row.commit(row.state)
             pair.create_tables()
             for progress, insert in pair.copy_rows():
@@ -217,13 +225,14 @@ class GaleraFollower:
 
     def _replicate(self, target: Session, row: StateRow) -> None:
         """Make this member the replica, or discard a copy that cannot be continued."""
-        link, (name,) = read_link(target), target.query("SELECT @@wsrep_node_name")
+        link = read_link(target)
+        (name,) = target.query("SELECT @@wsrep_node_name")
         if link.broken:
             self._discard_copy(target, row, f"replication has ended with error {link.broken}")
         elif link.address and row.state.replica == name:
             if not link.runs:
                 source_replica.resume(target)
-        elif row.state.replica in target.query(_OTHER_MEMBERS, TIMEOUT_S):
+        elif row.state.replica in target.query(_OTHER_MEMBERS_QUERY, TIMEOUT_S):
             raise HostError(f"the former writer {row.state.replica} has not yet stopped replicating")
         elif row.state.has_replicated and self._job.facts["product"] == "MySQL":
             self._discard_copy(target, row, "only the former writer knew its position in MySQL's binlog")
@@ -233,17 +242,18 @@ class GaleraFollower:
             source_replica.connect(target, self._job, row.state)
 
     def _catch_up(self, pair: DatabasePair, timeout_s: float) -> StateRow:
-        """Wait until all commits of the old server so far have been applied, and return the import's row."""
+        """Wait until all commits of the old server so far have been applied, and return the import's state row."""
         row = StateRow(pair.target, self._job.token)
-        if row.state.file and not row.state.has_ended:
+        if row.state.is_copied and not row.state.has_ended:
             self._replicate(pair.target, row)
-        if not row.state.file or row.state.has_ended:
-            raise HostError(f"the database is not yet copied{row.state.reason and f' again: {row.state.reason}'}")
+        if not row.state.is_copied or row.state.has_ended:
+            explanation = f" again: {row.state.reason}" if row.state.reason else ""
+            raise HostError(f"the database is not yet copied{explanation}")
         source_replica.wait_for_position(pair.target, pair.source.read_end_position(), timeout_s)
         return row
 
     def _record_takeover(self, target: Session, row: StateRow) -> None:
-        """Tell the backups that their binlog starts again with the transaction that records this."""
+        """Record the number of the cluster's next transaction. Backups archive the binlog only from there on."""
         ((domain, history),) = target.rows("SELECT @@server_id, cluster_uuid FROM mysql.wsrep_cluster")
         number = read_last_logged_number(target, int(domain)) + 1
         row.commit(replace(row.state, takeover_number=number, history=history))

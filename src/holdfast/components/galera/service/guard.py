@@ -29,11 +29,13 @@ FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
 class StuckServerGuard:
-    """Watches the server. ``_status`` is its last status, or None while it is not in the primary component."""
+    """Watches the server while it is in the primary component, the group of members that has a quorum."""
 
     def __init__(self, facts: GaleraFacts) -> None:
         self._facts, self._disk = facts, DiskMonitor(DATA)
+        # The server's last status, or None while it is outside the primary component.
         self._status: ServerStatus | None = None
+        # `StuckSigns` explains these four durations.
         self._silent_s = self._pausing_s = self._caught_up_s = 0.0
         self._aside_pausing_s: float | None = None
 
@@ -44,7 +46,8 @@ class StuckServerGuard:
 
     def record_status(self, status: ServerStatus | None) -> None:
         """Record the server's latest status. None means that the server has exited."""
-        self._status, self._silent_s = status if status and status.is_primary else None, 0.0
+        self._status = status if status and status.is_primary else None
+        self._silent_s = 0.0
 
     @property
     def is_member(self) -> bool:
@@ -61,7 +64,9 @@ class StuckServerGuard:
         for _ in polls(FOREVER, POLL_S):
             now_s = time.monotonic()
             self._disk.tick(now_s)
-            status, elapsed_s, last_poll_s = self._status, min(now_s - last_poll_s, MAX_TICK_S), now_s
+            status = self._status
+            elapsed_s = min(now_s - last_poll_s, MAX_TICK_S)
+            last_poll_s = now_s
             if status is None:
                 self._pausing_s, self._caught_up_s, self._aside_pausing_s = 0.0, 0.0, None
                 continue
@@ -110,7 +115,7 @@ class StuckServerGuard:
 
 
 def backlog_fault() -> str:
-    """Return a fault if the changes that wait to be applied are about to fill the disk, else ""."""
+    """Return a description of the fault if unapplied changes are about to fill the disk; otherwise return ""."""
     with suppress(OSError):
         if used_percent(DATA) >= DISK_NEARLY_FULL_PERCENT and any(DATA.glob(GCACHE_PAGES)):
             return "its disk has no space for the changes that it has yet to apply"
@@ -126,7 +131,7 @@ def server_pid() -> int | None:
 
 
 def kill_server(pid: int | None, reason: str) -> None:
-    """Kill the server. A clean stop would remove Galera's record of the last primary component."""
+    """Kill the server with SIGKILL. A clean stop would remove Galera's record of the last primary component."""
     if pid:
         with suppress(OSError):
             os.kill(pid, signal.SIGKILL)

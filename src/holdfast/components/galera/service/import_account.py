@@ -33,7 +33,7 @@ def create(session: Session, name: str, password: str) -> None:
             raise HostError("event_scheduler is on, and would run the dump's events outside of the trial")
         statements = [
             f"CREATE USER {credentials}",
-            f"GRANT ALL ON {identifier(grant_patterns(name)[0])}.* TO {user}",
+            f"GRANT ALL ON {identifier(grant_patterns(name).database)}.* TO {user}",
             f"CREATE DATABASE {database}",
             f"CREATE PROCEDURE {database}.stop_replicating() {LOCAL_ONLY}",
         ]

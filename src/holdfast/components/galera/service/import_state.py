@@ -1,4 +1,7 @@
-"""The state of a live import. It is a row in the database, so that every member can continue the import."""
+"""The state of a live import, in which the cluster copies an old server's database and then replicates from it.
+
+The state is a row in the database, so that every member can continue the import.
+"""
 
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -12,7 +15,7 @@ from .session import MISSING_OBJECT_ERRORS, Session, SqlError, quoted
 TABLE = "holdfast.live_imports"
 TIMEOUT_S = 60.0
 _COLUMNS = "token VARCHAR(64) PRIMARY KEY, revision BIGINT NOT NULL, state TEXT NOT NULL"
-_TAKEOVER = f"""SELECT JSON_VALUE(state, '$.takeover_number') FROM {TABLE}
+_TAKEOVER_QUERY = f"""SELECT JSON_VALUE(state, '$.takeover_number') FROM {TABLE}
     WHERE JSON_VALUE(state, '$.history') = (SELECT cluster_uuid FROM mysql.wsrep_cluster)"""  # noqa: S608
 
 
@@ -20,14 +23,16 @@ _TAKEOVER = f"""SELECT JSON_VALUE(state, '$.takeover_number') FROM {TABLE}
 class ImportState:
     """The state of an import.
 
-    - ``revision``: counts the changes of the row. A former writer finds another number than it expects, and stops.
-    - ``known_drift``: the differences between the accounts and the design before the import began.
-    - ``file``, ``offset``, ``gtids``: the position of the copied snapshot. The file is "" until a copy is complete.
-    - ``stale_gtids``: the cluster's own GTID position at the end of the copy.
-    - ``replica``: the member that replicates, or has done so last. It is "" after that member has handed over.
+    - ``revision``: counts the changes of the row. A former writer stops when it finds an unexpected revision.
+    - ``known_drift``: the unexpected accounts and grants that already existed before the import began.
+    - ``file``, ``offset``, ``gtids``: the position of the copied snapshot in the old server's binlog.
+    - ``stale_gtids``: the cluster's GTID position at the end of the copy. Replication must not resume from these
+      GTIDs, because they predate the copy.
+    - ``replica``: the member that replicates, or did so last. That member clears the field when it stops replicating.
     - ``has_replicated``: whether the data may be ahead of the snapshot.
-    - ``reason``: why the previous copy was given up.
-    - ``takeover_number`` and ``history``: the cluster's first transaction after the followed ones.
+    - ``reason``: why the previous copy was discarded.
+    - ``takeover_number``: the number of the cluster's first transaction after replication has ended.
+    - ``history``: the cluster UUID to which ``takeover_number`` refers.
     - ``has_ended``: the database belongs to the application again, and must not be touched.
     """
 
@@ -43,6 +48,11 @@ class ImportState:
     takeover_number: int = 0
     history: str = ""
     has_ended: bool = False
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether a snapshot has been copied completely."""
+        return bool(self.file)
 
 
 def _query_if_table_exists(session: Session, query: str) -> list[str]:
@@ -85,11 +95,11 @@ class StateRow:
 def read_import_takeover() -> int:
     """Return the first transaction after the latest live import; 0 if there was none, or if the server is down.
 
-    Followed transactions keep the old server's GTIDs, which backups do not replay. So the binlog before this number
-    leads nowhere, like that before a switch of sites.
+    Replicated transactions keep the old server's GTIDs, and a recovery skips such transactions. So the binlog before
+    the returned number is useless for a recovery.
     """
     try:
         with closing(Session()) as session:
-            return max(map(int, _query_if_table_exists(session, _TAKEOVER)), default=0)
+            return max(map(int, _query_if_table_exists(session, _TAKEOVER_QUERY)), default=0)
     except HostError:
         return 0

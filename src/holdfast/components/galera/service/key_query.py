@@ -1,6 +1,8 @@
-"""The query for how much of their range the AUTO_INCREMENT columns have used."""
+"""The query that finds the three AUTO_INCREMENT columns that are closest to running out of values."""
 
-# Returns the `key` rows of `database_inspection.py`. DISTINCT makes the server read each of the two views only once.
+# Each row has a column's `name`, the used `share` of its range, and the number of values `left`, in the format that
+# `database_inspection.py` reads. `last` is the largest value of the column's type: 2**7 - 1 for a tinyint, and so on,
+# with one more bit if the type is unsigned. DISTINCT makes the server read each information_schema view only once.
 KEYS_QUERY = """SELECT JSON_ARRAY('key', JSON_OBJECT('name', CONCAT_WS('.', TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME),
         'share', (AUTO_INCREMENT - 1) / last, 'left', last - (AUTO_INCREMENT - 1)))
     FROM (SELECT DISTINCT TABLE_SCHEMA, TABLE_NAME, AUTO_INCREMENT FROM information_schema.TABLES

@@ -1,4 +1,4 @@
-"""The system user, units, paths and secrets of one layer, for the design and for the programs on its hosts."""
+"""The names of one database layer's system user, units, paths and secrets. Each layer is its own Galera cluster."""
 
 LIBRARY = "/usr/local/lib/holdfast"
 TOOL = f"{LIBRARY}/galera-tool"
@@ -18,7 +18,7 @@ class GaleraNames:
         # setpriv is used because it opens no login session. The journal would log every such session.
         self.as_user = ("setpriv", f"--reuid={self.user}", f"--regid={self.user}", "--init-groups", "--")
         self.secret_prefix = f"galera{suffix}"
-        # The purpose of the certificates by which members know each other.
+        # Names the CA and the certificates with which members authenticate each other.
         self.purpose = f"sql{suffix}"
 
         self.unit, self.status_unit = f"mariadb{suffix}.service", f"galera-status{suffix}.service"
@@ -31,7 +31,8 @@ class GaleraNames:
 
         self.configuration = f"/etc/{self.user}"
         self.defaults_file = f"{self.configuration}/my.cnf"
-        # These options must come first. They keep MariaDB's programs from reading the first layer's option files.
+        # These options keep MariaDB's programs from reading the first layer's option files. They must come first on
+        # the command line.
         self.defaults_options = (f"--defaults-file={self.defaults_file}",) if layer else ()
         self.settings_file = f"{self.configuration}/mariadb.conf.d/90-holdfast.cnf"
         # The parameters that can also be changed on a running server.
@@ -51,7 +52,7 @@ class GaleraNames:
         self.status_state_name = f"galera-status{suffix}" if layer else "galera"
         # Only root writes here.
         self.archive_state = f"/var/lib/galera-archive{suffix}"
-        # The outcome of the seeding of an empty database, which the next apply prints.
+        # The outcome of seeding (filling an empty database from its backups), which the next `holdfast apply` prints.
         self.seed_message_file = f"{self.archive_state}/seeded"
 
         # The folders below /run of the server, of the arbitrator and of the seeding.
@@ -76,7 +77,8 @@ class GaleraNames:
     def client_argv(self, program: str, *arguments: str) -> tuple[str, ...]:
         """Return the command by which root runs one of MariaDB's clients on the local server.
 
-        The client drops its privileges: the server's user could replace the socket with a link to another layer's.
+        The client runs as the server's user, not as root. Otherwise that user could replace the socket with a link,
+        and lead root to another layer's server.
         """
         login = ("--no-defaults", f"--socket={self.socket}", f"--user={self.user}")
         return (*self.as_user, program, *login, *arguments)

@@ -31,7 +31,8 @@ INCOMPLETE_MARKER = f"{LOADING_TABLE}_database"
 
 def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, table: str) -> None:
     """Recover a copy, and load a table or a whole database from it. Raises HostError."""
-    with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as copy_socket:
+    catalog, _ = read_catalog(facts, target.folder)
+    with temporary_copy(facts, "part", target, catalog) as copy_socket:
         matches = find_matching_databases(copy_socket, database, table)
         if not matches:
             raise HostError(f"{table or database} was not found at the recovery target")
@@ -57,7 +58,7 @@ def restore_database(copy_socket: Path, database: str) -> str:
 
 
 def restore_table(copy_socket: Path, database: str, table: str) -> str:
-    """Load a table from the copy, under another name if its own is taken. Raises HostError."""
+    """Load a table from the copy, as restored_TABLE if the name TABLE is taken. Raises HostError."""
     name = f"restored_{table}" if has_tables(database, table) else table
     if name != table and has_tables(database, name):
         raise HostError(f"there is a table {database}.{name} already: rename or drop it")
@@ -98,7 +99,8 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
     # The dump has no LOCK TABLES, which Galera does not replicate. It has no DROP TABLE either, because a later
     # `restore --before-drop` looks for the last DROP in the binlog, and would find ours, not the accidental one.
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
-    selection = (*dump_options(objects), "--", database, *filter(None, (table,)))
+    tables = (table,) if table else ()
+    selection = (*dump_options(objects), "--", database, *tables)
     dump_argv = build_dump_command(copy_socket, SMALL_TRANSACTIONS, *options, *selection)
     with closing(Session()) as live_session, confined_user(live_session, database) as user:
         login = (f"--socket={LIVE_SOCKET}", f"--user={user}", LARGE_PACKETS)

@@ -19,7 +19,8 @@ def fetch_states(facts: GaleraFacts, names: Collection[str]) -> dict[str, Member
     def fetch(name: str) -> MemberState:
         return peers.get(MemberState, f"{facts.members[name]}:{facts.status_port}", "/state", context, TIMEOUT_S)
 
-    return peers.query_peers(names, fetch)[0]
+    states, _errors = peers.query_peers(names, fetch)
+    return states
 
 
 def fetch_state(facts: GaleraFacts, name: str) -> MemberState:

@@ -17,7 +17,7 @@ def require_donor(facts: GaleraFacts) -> None:
 
 
 def main(facts: GaleraFacts) -> None:
-    """Restart the server without data, which makes it ask for an SST. Raises HostError."""
+    """Restart the server without data, which makes it ask for a full state transfer (SST). Raises HostError."""
     require_donor(facts)
     stop_server()
     try:

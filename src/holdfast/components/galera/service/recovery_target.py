@@ -1,7 +1,7 @@
 """Find the recovery target of a restore: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
-Prints the restores that can run now, as a JSON list of `state.Restore`. If the last restore was requested with the
-same argument, it can be resumed, and comes first. A newly planned restore follows, if one is possible.
+Prints the restores that can run now, as a JSON list of `state.Restore`. The last restore comes first if it was
+requested with the same argument, because it can then be resumed. A newly planned restore follows, if one is possible.
 
 The arguments latest@FOLDER and TIME@FOLDER select another site's backups, which are stored in FOLDER.
 """
@@ -55,7 +55,7 @@ def list_choices(facts: GaleraFacts, request: str) -> list[Restore]:
 
 
 def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) -> str:
-    """Return the UUID of the cluster's current history (see `catalog.py`). Raises HostError.
+    """Return the UUID of the cluster's current history, which is its life since the last restore. Raises HostError.
 
     A restore must mark this history as ended, so that no member can bootstrap the cluster with the old data. If the
     members' states do not identify the history, it is taken from the backups.
@@ -63,7 +63,10 @@ def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) 
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
     histories = {state.cluster for state in member_states if not state.is_empty} - ended_histories(member_states)
-    return histories.pop() if len(histories) == 1 else history_at(*read_catalog(facts), time.time())
+    if len(histories) == 1:
+        return histories.pop()
+    catalog, errors = read_catalog(facts)
+    return history_at(catalog, errors, time.time())
 
 
 def plan_restore(
@@ -84,11 +87,12 @@ def plan_restore(
         drop = query_tool("binlog_files", "drop")
         if not drop:
             raise HostError("no dropped table or database was found in the binlog: give the time with --to")
-        target = RecoveryTarget(history, drop["at"], drop["before"])
+        target = RecoveryTarget(history, before_time=drop["at"], before_number=drop["before"])
         return replace(restore, target_time=drop["at"], description=drop["what"], target=target)
     moment, _, folder = request.partition("@")
     target_time = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
-    target_history = history_at(*read_catalog(facts, folder), time.time() if moment == "latest" else target_time)
+    catalog, errors = read_catalog(facts, folder)
+    target_history = history_at(catalog, errors, time.time() if moment == "latest" else target_time)
     target = RecoveryTarget(target_history, target_time, folder=folder or None)
     return replace(restore, target_time=target_time, target=target)
 

@@ -146,6 +146,7 @@ def connect(session: Session, source: ReplicationSource, after_number: int) -> N
         for gtid in source.query("SELECT @@gtid_binlog_pos").split(",")
         if not last_number_in_position(gtid, source.domain)
     ]
+    # A GTID is DOMAIN-SERVER_ID-NUMBER, and a site's servers use their domain as their server_id.
     position = ",".join((*other_domains, f"{source.domain}-{source.domain}-{after_number}"))
     for statement in (
         f"SET GLOBAL gtid_slave_pos = {quoted(position)}",
@@ -183,14 +184,15 @@ def fetch(source: ReplicationSource, file: Path) -> FetchedDump:
     if source.stored_objects() != objects:
         raise HostError("a view, routine, trigger or event was changed during the dump")
     with gzip.open(file, "rt", errors="replace") as text:
-        name, offset = re.findall(r"MASTER_LOG_FILE='([\w.]+)', MASTER_LOG_POS=(\d+)", text.read(8192))[0]
-    position = source.query(f"SELECT BINLOG_GTID_POS('{name}', {offset})")
+        # The dump's header has the binlog position at which the dump was taken.
+        binlog_name, offset = re.findall(r"MASTER_LOG_FILE='([\w.]+)', MASTER_LOG_POS=(\d+)", text.read(8192))[0]
+    position = source.query(f"SELECT BINLOG_GTID_POS('{binlog_name}', {offset})")
     return FetchedDump(file, objects, last_number_in_position(position, source.domain))
 
 
 def load(fetched: FetchedDump) -> None:
     """Replace this site's databases by those of a dump. Raises HostError, OSError."""
-    # A failed statement contains user data, which must stay out of the systemd journal.
+    # The client must not print a failed statement: it contains user data, which would end up in the systemd journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
     options = (*LOCAL_LOGIN, LARGE_PACKETS)
     commands.pipe(("zcat", fetched.file), (*client, *options), DATA_TIMEOUT_S, env=_environment()).stdout_or_raise()

@@ -2,12 +2,14 @@
 
 prepare  this member restores the backup beside the running database, and backs up the current data
 hold     this member stops, and waits with all others for the restoring member
-finish   the restoring member puts the data in place and bootstraps the cluster; the others get an SST
+finish   the restoring member puts the data in place and bootstraps the cluster; the others get a full copy
 undo     an unfinished restore is rolled back: the cluster starts with its previous data
 
 RESTORE is a `state.Restore` as JSON. The restoring member records the restore and its phase in a journal file.
-The other members ask that member for its state before they start. So any member may lose power or come back at any
-point.
+The other members ask that member for its state before they start. So the restore survives any member losing power or
+coming back, at any point.
+
+A *history* is the life of a cluster from one restore to the next. Galera identifies it by the cluster's UUID.
 """
 
 import sys
@@ -87,8 +89,8 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
     if role and job.target != RecoveryTarget(job.old_history):
         back_up_current_data(facts, job, [name for name in facts.repositories if name not in errors])
     elif not role:
-        # This member does not serve, so it cannot back up the current data. The last binlog may never reach a
-        # repository either.
+        # This member does not serve, so it cannot back up the current data, and the last binlog may never reach a
+        # repository. Tell `finish` to keep the replaced data on disk.
         records.write(NO_UNDO_BACKUP_FILE, job.planned_at)
     record_phase(job, PREPARED)
     print(f"restored up to transaction {last_number}; the database keeps running until all members stop")
@@ -155,8 +157,9 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
             f"{name} ({state.incomplete_reason})" for name, state in repositories.items() if state.incomplete_reason
         ]
         print("the binlog is archived" + (f", except to {' and '.join(failures)}" if failures else ""))
-        # The keys are those of a `Restore`: "since" is its id, and "what" is its description.
-        failure_marker = {"what": "incomplete"} if failures and len(failures) == len(repositories) else {}
+        # The file is read as a `Restore`, in which the key "since" is the id, and the key "what" is the description.
+        has_failed_everywhere = failures and len(failures) == len(repositories)
+        failure_marker = {"what": "incomplete"} if has_failed_everywhere else {}
         records.write(ARCHIVED_BINLOG_FILE, {"since": job.planned_at, **failure_marker})
     start_server()
 
@@ -176,7 +179,7 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
         start_server()
     if not holds_within(lambda: fetch_state(facts, facts.host).role, START_TIMEOUT_S, 0.5):
         raise HostError(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
-    # Passwords may have changed since the recovery target.
+    # Set the current passwords, which may have changed since the recovery target.
     run_as_server_user(*NAMES.tool_argv("accounts", "apply"))
     is_binlog_unarchived = any(
         state.unarchived_restore_id == job.planned_at for state in fetch_states(facts, facts.members).values()

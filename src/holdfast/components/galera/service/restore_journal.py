@@ -17,7 +17,8 @@ JOURNAL_FILE = Path(NAMES.archive_state, "restore.json")
 ARCHIVED_BINLOG_FILE = Path(NAMES.archive_state, "handed-over.json")
 # The `Restore.planned_at` of a restore that could not back up the old data first.
 NO_UNDO_BACKUP_FILE = Path(NAMES.archive_state, "unsaved.json")
-# The histories (see `catalog.py`) that were ended by a restore on this host.
+# The histories that were ended by a restore on this host. A history is a cluster's life from one restore to the next,
+# and is identified by the cluster's UUID.
 ENDED_HISTORIES_FILE = Path(NAMES.archive_state, "ended.json")
 
 
@@ -36,7 +37,7 @@ def read_ended_histories(facts: GaleraFacts) -> frozenset[str]:
 
 
 def write_ended_histories(path: Path, histories: frozenset[str]) -> None:
-    """Write one of the two files of `read_ended_histories`."""
+    """Write ``histories`` to ``path``, which is one of the two files that `read_ended_histories` reads."""
     records.write(path, {"ended": histories})
 
 

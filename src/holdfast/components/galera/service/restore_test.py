@@ -1,6 +1,6 @@
 """The restore test: galera-tool restore_test FACTS weekly|now
 
-weekly  restore a backup beside the database, read all of it, and remove it. The writer leaves this to a replica
+weekly  restore a backup beside the database, read all of it, and remove it. Only replicas do this, if there are any
 now     start the unit of the weekly test, so that its resource limits apply, and print the result
 """
 
@@ -27,7 +27,7 @@ from .session import identifier
 from .state import RecoveryTarget
 from .store import read_catalog, run_as_server_user, upload
 
-UNIT, READER = NAMES.test_unit, "holdfast_reader"
+UNIT, READER_USER = NAMES.test_unit, "holdfast_reader"
 # How long to wait for missing binlog to be uploaded. The archive timer runs three times in this period.
 GAP_TIMEOUT_S = 90.0
 
@@ -77,7 +77,8 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
         restored_copy_at(COPIES / "proof").restoring_temporarily(base.data_bytes) as folder,
         restore_tests.publishing_result(publish),
     ):
-        socket, last_restored = folder / "socket", recover(facts, folder, target, catalog)
+        last_restored = recover(facts, folder, target, catalog)
+        socket = folder / "socket"
         if last_restored < last_committed:
             raise HostError(
                 f"the restored data ends at transaction {last_restored}, but the database was at {last_committed}"
@@ -85,7 +86,8 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
         table_count = check_tables(socket)
         for database, query in facts.check_queries.items():
             answer = query_as_reader(socket, database, query)
-            if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
+            first_line = next(iter(answer.splitlines()), "")
+            if first_line in ("", "0", "NULL"):
                 raise HostError(f"in {database}, the query `{query}` returns {answer or 'nothing'}")
     if repository not in replay_next:
         update_progress(replay_next=replay_next | {repository})
@@ -102,8 +104,8 @@ def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -
 def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[CatalogEntry]:
     """Return a repository's catalog. If binlog is missing after its newest backup, first wait for its upload.
 
-    After an SST this member lacks the earlier binlog, and so cannot upload it. The member that makes the backups has
-    that binlog, and uploads it in its next run. Raises HostError.
+    After a full state transfer this member lacks the earlier binlog, and so cannot upload it. The member that makes
+    the backups has that binlog, and uploads it in its next run. Raises HostError.
     """
     for _ in polls(GAP_TIMEOUT_S, 10.0):
         all_entries, errors = read_catalog(facts)
@@ -122,10 +124,10 @@ def query_as_reader(socket: Path, database: str, query: str) -> str:
 
     The query may use the application's views, which are untrusted code.
     """
-    user = f"{READER}@localhost"
-    grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(grant_patterns(database)[0])}.* TO {user}"
+    user = f"{READER_USER}@localhost"
+    grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(grant_patterns(database).database)}.* TO {user}"
     run_sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")
-    return run_sql(socket, f"USE {identifier(database)}; {query}", user=READER)
+    return run_sql(socket, f"USE {identifier(database)}; {query}", user=READER_USER)
 
 
 def check_tables(socket: Path) -> int:
@@ -133,6 +135,8 @@ def check_tables(socket: Path) -> int:
     stdout = run_as_server_user(
         "mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended"
     )
+    # A table's line begins with DATABASE.TABLE. It ends with "OK", or with a note that the engine does not "support
+    # check".
     lines = [line for line in stdout.splitlines() if "." in line.partition(" ")[0]]
     if failures := [line for line in lines if not line.endswith(("OK", "support check"))]:
         raise HostError("; ".join(failures[:3]))
@@ -141,7 +145,7 @@ def check_tables(socket: Path) -> int:
 
 if __name__ == "__main__":
     if sys.argv[2] == "now":
-        sys.exit(not restore_tests.run_test_unit(UNIT, list_results))
+        sys.exit(0 if restore_tests.run_test_unit(UNIT, list_results) else 1)
     # A failed test does not fail the unit, because the health check reports the recorded result and its reason.
     # The unit fails only if there is no result at all.
     run_restore_test(read_facts_as_root(sys.argv[1]))

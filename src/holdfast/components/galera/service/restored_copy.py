@@ -42,7 +42,7 @@ SERVER_COMMAND = (
 )
 # This command prints the last transaction in a copy. The server must be configured as a cluster member to do that,
 # but it joins no cluster.
-RECOVER_COMMAND = (
+PRINT_POSITION_COMMAND = (
     *_ISOLATED_SERVER,
     "--binlog-format=ROW",
     "--wsrep-on=ON",
@@ -103,7 +103,8 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
 
 def read_position(facts: GaleraFacts, folder: Path) -> int:
     """Return the last transaction in the files of a copy. Raises HostError."""
-    output = run_as_server_user("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *server_options(facts, folder))
+    output = run_as_server_user("sh", "-c", '"$0" "$@" 2>&1', *PRINT_POSITION_COMMAND, *server_options(facts, folder))
+    # The position is printed as UUID:SEQNO,DOMAIN-SERVER_ID-NUMBER. The pattern captures NUMBER.
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
         raise HostError("cannot determine the last transaction of the backup")
@@ -171,8 +172,9 @@ def temporary_copy(
 
 
 def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
-    """Recover a copy, and leave it running. Raises HostError."""
-    copy, catalog = restored_copy_at(COPIES / "open"), read_catalog(facts, target.folder)[0]
+    """Recover a copy, and leave its server running as a systemd unit. Raises HostError."""
+    copy = restored_copy_at(COPIES / "open")
+    catalog, _ = read_catalog(facts, target.folder)
     server_argv = (*SERVER_COMMAND, *server_options(facts, copy.folder))
     backup_bytes = choose_base_backup(catalog, target).data_bytes
     with copy.restoring_and_serving(backup_bytes, NAMES.copy_unit, server_argv, f"User={USER}") as folder:

@@ -19,10 +19,10 @@ class ServerStatus:
     """A server's status, taken from its status variables and from the table that names the writer.
 
     - ``is_primary``: it is in the primary component, which has a quorum.
-    - ``cluster`` and ``position``: the UUID of its history, and its last commit in that history.
+    - ``cluster`` and ``position``: the UUID of its cluster, and the number of its last commit.
     - ``writer``: the name of the cluster's writer; "" for none.
     - ``receive_queue_length``: how many write-sets it has yet to apply.
-    - ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
+    - ``stands_aside``: it lags, so it takes no clients and no longer pauses the others by flow control (`stuck.py`).
     """
 
     is_primary: bool
@@ -72,7 +72,7 @@ def role_of(host: str, server: ServerStatus) -> str:
 def has_current_binlog(state: MemberState) -> bool:
     """Return whether a member's binlog keeps up with the cluster.
 
-    That includes a member that stands aside (`stuck.py`), which has no role but is still synced.
+    This is also true for a lagging member that stands aside (`stuck.py`): it has no role, but is still synced.
     """
     return bool(state.role) or state.wsrep_state == SYNCED
 

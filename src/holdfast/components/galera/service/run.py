@@ -94,7 +94,8 @@ def main(facts: GaleraFacts) -> None:
     reset_replication(DATA)
     sizing_options = server_options(measure_variables(facts), read_options(facts.parameters_file))
     cluster, position = recover_position(*sizing_options)
-    start_position, own_ended_histories = f"{cluster}:{position}", read_ended_histories(facts)
+    start_position = f"{cluster}:{position}"
+    own_ended_histories = read_ended_histories(facts)
     if cluster in own_ended_histories and is_restored(cluster, restore := read_last_restore()):
         # The restored data becomes a new cluster, which gets its UUID when it starts.
         cluster, start_position = f"restored {restore.planned_at}", f"{NO_CLUSTER}:-1"
@@ -105,7 +106,7 @@ def main(facts: GaleraFacts) -> None:
         was_synced = view_id == read_membership_record(facts).synced_view_id
         ready_state = replace(ready_state, last_view=view, was_synced=was_synced)
     options = wait_for_turn(facts, replace(ready_state, damage=read_damage()))
-    # Galera would bootstrap by itself from this file, but only `decision.py` may decide that.
+    # Galera would use this file to bootstrap by itself, but only `decision.py` may decide on a bootstrap.
     LAST_VIEW.unlink(missing_ok=True)
     # A joining server writes its pid file only after the state transfer. So publish our pid, which exec preserves.
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
@@ -128,8 +129,8 @@ def publish_state(facts: GaleraFacts, state: MemberState) -> None:
 def is_restored(cluster: str, restore: Restore) -> bool:
     """Return whether the data of ``cluster`` was put in place by the last restore on this host.
 
-    The phase of ``restore`` alone does not show that. It remains this host's last restore even after a later
-    restore on another host has made the data obsolete.
+    Checking the phase is not enough, because ``restore`` remains this host's last restore even after a later restore
+    on another host has made the data obsolete.
     """
     return restore.phase in (RESTORED, DONE) and cluster == restore.target.history
 
@@ -140,7 +141,7 @@ def wait_for_restore(facts: GaleraFacts) -> None:
         if (restore := read_last_restore()).phase != RESTORING:
             return
         if restore.request == SEED:
-            # After a power cut there may be no operator to resume the seeding.
+            # This restore was filling an empty cluster. Ask `seed.py` to resume it, as no operator may be present.
             SEED_WANTED.touch()
         publish_state(facts, MemberState(RESTORING, reason="is restoring a backup"))
 
@@ -232,8 +233,8 @@ def recover_position(*options: str) -> tuple[str, int]:
 def extract_error(stderr: str) -> str:
     """Return the server's first error message without its timestamp, or else its last line of output."""
     errors = [line.partition("[ERROR] ")[2] for line in stderr.splitlines() if "[ERROR] " in line]
-    messages = [error for error in errors if error != "Aborting"] or stderr.splitlines()[-1:] or ["no output"]
-    return messages[0]
+    last_line = stderr.splitlines()[-1] if stderr else "no output"
+    return next((error for error in errors if error != "Aborting"), last_line)
 
 
 def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
@@ -245,7 +246,8 @@ def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
         own_state = replace(own_state, lost_members=forced_bootstrap.lost_members)
         member_states = fetch_states(facts, facts.other_members)
         answers = member_states | {facts.host: own_state}
-        decision, seed = decide(facts.host, facts.members, answers), None
+        decision = decide(facts.host, facts.members, answers)
+        seed = None
         if decision.action == "forget":
             files.remove(LAST_VIEW)
             own_state, decision = replace(own_state, last_view=None), Decision("wait", decision.reason)
@@ -278,7 +280,7 @@ def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
         ABANDONED_HISTORY_FILE.exists() and ABANDONED_HISTORY_FILE.read_text() == own_state.cluster
     )
     allow_bootstrap(new_uuid=is_forced)
-    return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if is_forced else [])]
+    return [BOOTSTRAP, f"--wsrep-start-position={NO_CLUSTER}:-1"] if is_forced else [BOOTSTRAP]
 
 
 def describe_seeding(seed: SeedingProgress, host: str) -> str:
@@ -296,7 +298,8 @@ def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
     """
     intact = [name for name, state in member_states.items() if state.role and not state.damage]
     if intact and any(state.damage for state in member_states.values()):
-        return [f"--wsrep-sst-donor={','.join(sorted(intact, key=lambda name: member_states[name].role != REPLICA))}"]
+        replicas_first = sorted(intact, key=lambda name: member_states[name].role != REPLICA)
+        return [f"--wsrep-sst-donor={','.join(replicas_first)}"]
     replicas = [name for name in intact if member_states[name].role == REPLICA]
     # The trailing comma allows any other donor.
     return [f"--wsrep-sst-donor={','.join(replicas)},"] if replicas else []
