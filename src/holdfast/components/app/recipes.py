@@ -35,7 +35,7 @@ _COMPOSER_INSTALL = "composer install --no-dev --no-interaction --no-progress --
 
 
 def recipe(layer: Layer, debian: Debian, read_file: FileReader) -> Recipe | None:
-    """Return the recipe that builds a release, or None if the directory needs no build.
+    """Return the recipe (packages and commands) that builds a release, or None if the source needs no build.
 
     Raises ValueError for a file that cannot be parsed; the message begins with the file's name.
     """
@@ -43,19 +43,19 @@ def recipe(layer: Layer, debian: Debian, read_file: FileReader) -> Recipe | None
     if options.image:
         return container_recipe(layer, read_file)
     languages = _find_language_recipes(options, debian, read_file) if options.install else []
-    commands, tools = options.build, [name for language in languages for name in language.packages]
+    commands = options.build
     if not languages and not commands:
         return None
+    language_packages = [name for language in languages for name in language.packages]
+    # The build gets the servers' PHP extensions, because Composer refuses dependencies that need a missing one.
+    php_extensions = EXTENSIONS if options.php else ()
     return Recipe(
         home=install_dir(layer),
-        # The build gets the servers' PHP extensions, because Composer refuses dependencies that need a missing one.
-        packages=tuple(
-            sorted({*options.packages, *options.build_packages, *tools, *(EXTENSIONS if options.php else ())})
-        ),
+        packages=tuple(sorted({*options.packages, *options.build_packages, *language_packages, *php_extensions})),
         install=tuple(command for language in languages for command in language.install),
         inputs={name: text for language in languages for name, text in language.inputs.items()},
         finish=(*(command for language in languages for command in language.finish), *commands),
-        # A build reaches no database, and must not see secrets.
+        # Leave out variables that refer to a secret or to a database: the build must have access to neither.
         environment={name: text for name, text in options.environment.items() if not REFERENCE.search(text)},
         secrets=options.build_secrets,
         what=", ".join((*(language.what for language in languages), *commands)),
@@ -89,21 +89,27 @@ def _python_recipe(read_file: FileReader) -> Recipe | None:
 
 
 def _listed_python_recipe(entries: Sequence[str], read_file: FileReader) -> Recipe:
-    """Return the recipe for the entries of the option ``requirements``."""
+    """Return the recipe for the option ``requirements``, which lists files and packages that override the files."""
     manifests = [entry for entry in entries if is_manifest(entry)]
     overrides = [entry for entry in entries if not is_manifest(entry)]
     replaced_names = set(map(requirement_name, overrides))
     lines = [line for manifest in manifests for line in read_manifest(manifest, read_file)]
     kept_lines = "".join(f"{line}\n" for line in lines if requirement_name(line) not in replaced_names)
-    # Many old packages come as source only, and cannot be built by today's setuptools.
     pip_command = f"{_PIP_INSTALL} -r requirements.txt"
-    # The second variable replaces the first in newer versions of pip.
+    # Many old packages come as source only, and today's setuptools cannot build them. So if pip fails, it runs again
+    # with an older setuptools. Older versions of pip read the first variable, and newer versions the second.
     old_tools = 'PIP_CONSTRAINT="$PWD/old-tools.txt" PIP_BUILD_CONSTRAINT="$PWD/old-tools.txt"'
     install = [_CREATE_VENV, f"{pip_command} || {old_tools} {pip_command}"]
-    # A command of their own, because pip demands hashes for all requirements if the files have any.
-    install += [f"{_PIP_INSTALL} {shlex.join(overrides)}"] if overrides else []
-    inputs = {"requirements.txt": kept_lines, "old-tools.txt": "setuptools<70\n"}
-    return Recipe("", ("python3-venv",), tuple(install), inputs, what=", ".join(manifests) or "requirements")
+    if overrides:
+        # Overrides are installed separately: they have no hashes, and pip refuses to mix them with hashed lines.
+        install.append(f"{_PIP_INSTALL} {shlex.join(overrides)}")
+    return Recipe(
+        home="",
+        packages=("python3-venv",),
+        install=tuple(install),
+        inputs={"requirements.txt": kept_lines, "old-tools.txt": "setuptools<70\n"},
+        what=", ".join(manifests) or "requirements",
+    )
 
 
 def _read_requirements(text: str, read_file: FileReader) -> dict[str, str]:
@@ -142,10 +148,16 @@ def _node_recipe(debian: Debian, read_file: FileReader) -> Recipe | None:
     # In a release, node_modules is a link to a separate folder with only the production dependencies. `npm run build`
     # also needs the development tools, so the link is first replaced with a complete installation.
     finish = ("rm -f node_modules", install, "npm run build") if has_build else ()
-    obstacle = f"{conflict}: {NODE_REMEDY}" if (conflict := node_version_conflict(text, debian)) else ""
-    commands = (f"{install} --omit=dev",)
+    conflict = node_version_conflict(text, debian)
     return Recipe(
-        "", ("npm",), commands, inputs, finish, what="package.json", runtime_packages=("nodejs",), obstacle=obstacle
+        home="",
+        packages=("npm",),
+        install=(f"{install} --omit=dev",),
+        inputs=inputs,
+        finish=finish,
+        what="package.json",
+        runtime_packages=("nodejs",),
+        obstacle=f"{conflict}: {NODE_REMEDY}" if conflict else "",
     )
 
 
@@ -160,10 +172,8 @@ def node_version_conflict(package_json: str, debian: Debian) -> str:
         wanted = str(package["engines"]["node"])
         lowest_version = min(map(_lowest_version, wanted.split("||")))
         # The npm package "node" holds a Node of its own, which comes first in PATH.
-        if "node" in package.get("dependencies", {}) or lowest_version <= (
-            major,
-            minor,
-        ):
+        bundles_node = "node" in package.get("dependencies", {})
+        if bundles_node or lowest_version <= (major, minor):
             return ""
     except (ValueError, LookupError, TypeError):
         return ""
@@ -173,12 +183,13 @@ def node_version_conflict(package_json: str, debian: Debian) -> str:
 def _lowest_version(version_range: str) -> tuple[int, int]:
     """Return the lowest major and minor version that an npm range without || allows."""
     bounds = re.findall(r"([<>]?=?)\s*v?(\d+)(?:\.(\d+))?\S*", version_range.partition(" - ")[0])
-    # ">20" means 21 or later.
-    versions = [
-        (int(major) + (sign == ">" and not minor), int(minor or 0))
-        for sign, major, minor in bounds
-        if "<" not in sign
-    ]
+    versions = []
+    for operator, major, minor in bounds:
+        if operator == ">" and not minor:
+            # ">20" means 21 or later.
+            versions.append((int(major) + 1, 0))
+        elif "<" not in operator:
+            versions.append((int(major), int(minor or 0)))
     return max(versions, default=(0, 0))
 
 

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 _INCLUDE = re.compile(r"(?:-r|--requirement)[ =]*(\S+)")
-# The project itself is not installed, and a file of constraints is not passed to the build.
+# Matches the lines to leave out: "-e ." installs the project itself, and "-c FILE" names a constraints file, which
+# the build does not have.
 _LEFT_OUT = re.compile(r"(-e +)?\.(\[.*\])?|(-c|--constraint).*")
 _MAX_INCLUDE_DEPTH = 10
 
@@ -38,12 +39,14 @@ def read_manifest(name: str, read_file: Callable[[str], str]) -> list[str]:
         document = tomllib.loads(_read_existing(name, read_file))
         if name.endswith("Pipfile"):
             locked_packages = json.loads(read_beside("Pipfile.lock") or "{}").get("default")
-            return list(_format_table(locked_packages or document.get("packages", {}), {}))
+            return list(_table_to_requirements(locked_packages or document.get("packages", {}), {}))
         if dependencies := document.get("project", {}).get("dependencies"):
             return list(map(str, dependencies))
         packages = tomllib.loads(read_beside("poetry.lock")).get("package", [])
         versions = {requirement_name(package["name"]): package["version"] for package in packages}
-        return list(_format_table(document.get("tool", {}).get("poetry", {}).get("dependencies", {}), versions))
+        return list(
+            _table_to_requirements(document.get("tool", {}).get("poetry", {}).get("dependencies", {}), versions)
+        )
     except (ValueError, LookupError, AttributeError, TypeError) as error:
         raise ValueError(f"{name}: {error}") from None
 
@@ -58,7 +61,7 @@ def _read_existing(name: str, read_file: Callable[[str], str]) -> str:
 def _read_lines(name: str, read_file: Callable[[str], str], depth: int) -> Iterator[str]:
     if depth > _MAX_INCLUDE_DEPTH:
         raise ValueError(f"{name} includes itself")
-    # `pip freeze >requirements.txt` writes UTF-16 in PowerShell. This leaves its ASCII characters.
+    # `pip freeze >requirements.txt` writes UTF-16 in PowerShell. Reduce that to its ASCII characters.
     text = re.sub("[\0\ufeff\ufffd]", "", _read_existing(name, read_file))
     for raw_line in re.sub(r"\\\r?\n", " ", text).splitlines():
         line = re.sub(r"(^|\s)#.*", "", raw_line).strip()
@@ -69,10 +72,13 @@ def _read_lines(name: str, read_file: Callable[[str], str], depth: int) -> Itera
             yield line
 
 
-def _format_table(packages: Mapping[str, Any], locked_versions: Mapping[str, str]) -> Iterator[str]:
-    """Yield a requirement for each entry in a table of Pipenv's or Poetry's."""
+def _table_to_requirements(packages: Mapping[str, Any], locked_versions: Mapping[str, str]) -> Iterator[str]:
+    """Yield a line in pip's syntax for each entry in a dependency table of Pipenv or Poetry."""
     for name, entry in packages.items():
-        details = entry if isinstance(entry, dict) else {"version": entry if isinstance(entry, str) else "*"}
+        if isinstance(entry, dict):
+            details = entry
+        else:
+            details = {"version": entry if isinstance(entry, str) else "*"}
         if name == "python" or details.get("optional") or "path" in details:
             continue
         extras = f"[{','.join(details['extras'])}]" if details.get("extras") else ""
@@ -81,15 +87,17 @@ def _format_table(packages: Mapping[str, Any], locked_versions: Mapping[str, str
             version = f" @ git+{details['git'].removeprefix('git+')}{revision}"
         else:
             version = _format_version(locked_versions.get(requirement_name(name)) or details.get("version", "*"))
-        yield f"{name}{extras}{version}" + (f" ; {details['markers']}" if "markers" in details else "")
+        markers = f" ; {details['markers']}" if "markers" in details else ""
+        yield f"{name}{extras}{version}{markers}"
 
 
 def _format_version(constraint: str) -> str:
     """Return a constraint in pip's syntax. Poetry's ^4.2 keeps the major version, and ~4.2 the minor one."""
     if match := re.fullmatch(r"([\^~]) *(\d[\w.]*)", constraint):
-        numbers = match[2].split(".")
-        kept_count = 1 if match[1] == "^" and numbers[0] != "0" else 2
-        return f">={match[2]},=={'.'.join(numbers[:kept_count])}.*"
+        operator, version = match.groups()
+        numbers = version.split(".")
+        fixed_numbers = numbers[:1] if operator == "^" and numbers[0] != "0" else numbers[:2]
+        return f">={version},=={'.'.join(fixed_numbers)}.*"
     if constraint[:1].isdigit():
         return f"=={constraint}"
     return "" if constraint == "*" else constraint

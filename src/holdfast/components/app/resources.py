@@ -1,4 +1,4 @@
-"""The options for what an application takes from its hosts: a port, and memory."""
+"""The options for the resources that an application uses on its hosts: a port, and memory."""
 
 from typing import Annotated
 
@@ -8,7 +8,7 @@ from holdfast.model.fields import URL_PATH, FieldError, check_url_path, size_sch
 from holdfast.model.services import TCP_HEALTH, ServiceOptions
 
 _MEMORY_UNITS = {"m": 2**20, "g": 2**30}
-# Podman and its helpers count towards the limit, too.
+# The lowest allowed limit. Podman and its helper processes count towards the limit, and need memory themselves.
 _MEMORY_MIN = "64m"
 
 
@@ -58,8 +58,8 @@ class ResourceOptions(ServiceOptions):
         return _parse_bytes(self.memory_limit)
 
     def memory_percent(self, _host: str) -> int:
-        """Return the application's share of a host's memory; 0 if it gets its ``memory_limit``.
+        """Return the application's percentage of a host's memory, or 0 if ``memory_limit`` sets a fixed amount.
 
-        PHP is limited to this share. Other programs are not limited: the share is only left free for them.
+        Only PHP is actually limited to this percentage. For other programs, that much memory is merely left free.
         """
         return 0 if self.memory_limit else 25

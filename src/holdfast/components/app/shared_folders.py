@@ -15,8 +15,9 @@ from holdfast.model.volumes import is_volume
 # folders. This is how long such a start may go without progress.
 MERGE_STALL_S = 3600
 # The merge leaves a report for the operator in the file FOLDER.untold. A step of the apply prints and deletes it.
-# A hostile application could block that step, which must not make the apply fail. The step therefore also touches a
-# marker file that root owns ($0). The step is done if no report is left, or if the marker is less than a minute old.
+# A compromised application could keep the report from being deleted, and that must not make the apply fail. So the
+# step also touches a marker file that root owns ($0). The step counts as done if no report is left, or if the marker
+# is less than a minute old.
 _PRINT_REPORT = 'timeout -s KILL 20 "$@"; touch "$0"'
 _NO_REPORT_PENDING = (
     'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'
@@ -35,7 +36,7 @@ def shared_parts(context: Context) -> Iterator[Part]:
         return
     text = render(__package__, "folders.sh.j2", folders=links.items(), name=app_name(layer), sites=context.spec.sites)
     yield launcher_file(program_path(context.layer, "sharing"), "app sharing")
-    # This file names no unit to restart, so that it is installed early, in time for the `before_release` command.
+    # A file without a `unit` to restart is installed early. This one must exist when `before_release` runs.
     yield File(folder_wait_program(context), text, mode=0o755)
     marker_file = f"/run/holdfast-{app_name(layer)}.told"
     report_command = ("sh", "-c", _PRINT_REPORT, marker_file, *_sharing_command(context, "tell", *links))

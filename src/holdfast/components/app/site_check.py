@@ -73,7 +73,8 @@ def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[
         ((message, _third_party_folder(name)), (name, line, remedy)) for name, line, message, remedy in problems
     )
     for (message, _), occurrences in groups.items():
-        (name, line, remedy), duplicates = occurrences[0], occurrences[1:]
+        name, line, remedy = occurrences[0]
+        duplicates = occurrences[1:]
         is_obsolete_code = message.startswith("PHP")
         if is_obsolete_code and re.search(r"\bwp-(admin|includes)/", name):
             remedy = "update WordPress"
@@ -97,15 +98,16 @@ def _find_old_paths(
             continue
         for match in _OLD_SERVER_PATH.finditer(text):
             position = match.start()
+            # Masking replaces comments with spaces.
             begins_string = text[position - 1] in "'\"" and mask_non_code(text, keep_strings=True)[position] != " "
             if begins_string and not _is_only_mentioned(text, position):
                 remedy = _LOG_FILE_REMEDY if match[0].endswith("log") else "build the path from __DIR__"
                 yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
     for name, text in config_files.items():
         for directive in htaccess.parse_directives(text):
-            path_match = not htaccess.SETS_MANAGED_SETTING.match(directive.text) and _OLD_SERVER_PATH.search(
-                directive.text
-            )
+            if htaccess.SETS_MANAGED_SETTING.match(directive.text):
+                continue
+            path_match = _OLD_SERVER_PATH.search(directive.text)
             # Skip the comments of .user.ini (";"), and matches in the middle of a longer path.
             if path_match and directive.text[0] != ";" and directive.text[path_match.start() - 1] in " \t'\"=:":
                 remedy = f"use the site's new path, {current_release(layer)}, or remove the line"
@@ -117,7 +119,8 @@ def _is_only_mentioned(text: str, position: int) -> bool:
 
     That is assumed if the path is appended to another string, is compared with something, or is in a list of paths.
     """
-    return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(position - 60, 0) : position]))
+    preceding_code = text[max(position - 60, 0) : position]
+    return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", preceding_code))
 
 
 def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[SourceProblem]:
@@ -163,6 +166,7 @@ def _check_sessions_and_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str
         yield *location, LOCAL_SESSIONS, remedy
     if not spec.mail and AppOptions.of(layer).mail == "send":
         remedy = "name your mail service in the cluster file: `mail: {server, user, password, sender}`"
+        # Every WordPress site sends mail, so without a call of mail(), point to line 1 of its configuration.
         wordpress_configs = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
         if location := _find_first_call(scripts, "mail") or next(wordpress_configs, None):
             yield *location, "the site sends mail, such as password resets, but no mail service is configured", remedy
@@ -188,7 +192,8 @@ def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
     }
     for pattern, template in message_templates.items():
         if copies := [path for path in served_paths if pattern.fullmatch(path)]:
-            message = template.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
+            others = f" and {len(copies) - 1} more" if len(copies) > 1 else ""
+            message = template.format(quote_input(copies[0]) + others)
             location = posixpath.normpath(f"{options.source}/{root_prefix}{copies[0]}")
             yield Finding(message, location, "move copies of the site out of its folder")
 
@@ -197,9 +202,10 @@ def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator
     """Report read-only folders that the site needs to write to, and page caches that are local to each server."""
     options = AppOptions.of(layer)
     for folder in written_folders(names, options.php):
-        if not any(
+        overlaps_writable_folder = any(
             f"{folder}/".startswith(f"{writable}/") or writable.startswith(f"{folder}/") for writable in options.files
-        ):
+        )
+        if not overlaps_writable_folder:
             location = posixpath.normpath(f"{options.source}/{folder}")
             yield Finding("the site writes to this folder, but it is read-only", location, f"add {folder} to `files`")
     for folder in options.local:

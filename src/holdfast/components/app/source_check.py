@@ -34,7 +34,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
     is_reported = any(finding.message == LOCAL_SESSIONS for finding in site_findings)
     has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
-    # Laravel has sessions of its own. `weaknesses` judges where this variable puts them.
+    # Laravel does not use PHP's sessions either. Its variable SESSION_DRIVER is checked in `weaknesses.py`.
     has_own_sessions = is_wordpress or "SESSION_DRIVER" in options.environment
     if options.php and has_code and not (has_own_sessions or is_reported) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)
@@ -49,7 +49,8 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     if options.php and not options.build:
         yield from _check_document_root(options, tree, f"{location}.php")
     if not (options.build or options.image or "package.json" in tree.names):
-        for option, command in (commands_by_option(options) | {"before_release": options.before_release}).items():
+        commands = commands_by_option(options) | {"before_release": options.before_release}
+        for option, command in commands.items():
             if (match := _SCRIPT.match(command)) and not tree.may_have(posixpath.normpath(match[1])):
                 message = f"{quote_input(options.source)} has no file {match[1]}"
                 yield Finding(message, f"{location}.{option}", "give the script's path within that folder")
@@ -58,7 +59,8 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
 def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
     """Report debug modes that a .env file switches on. A release includes that file, even if git ignores it."""
     text = "\n".join(tree.read(name) for name in (".env", ".env.local") if name in tree.names)
-    for name, value in dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text)).items():
+    variables = dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text))
+    for name, value in variables.items():
         if name not in options.environment and is_for_development(name, value):
             message = f".env sets {name} for development, and is in every release: error pages may show secrets"
             yield Finding(message, location, f"give {name} its production value under `environment`")
@@ -71,7 +73,8 @@ def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iter
     )
     roots = sorted((posixpath.dirname(name) or "." for name in index_files), key=lambda root: (root.count("/"), root))
     usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]
-    remedy = f"write `php: {(usual_roots or roots)[0]}`" if roots else "name the folder that contains index.php"
+    likely_roots = usual_roots or roots
+    remedy = f"write `php: {likely_roots[0]}`" if likely_roots else "name the folder that contains index.php"
     if options.php != "." and not tree.may_have(options.php):
         is_version = re.fullmatch(r"[\d.]+", options.php)
         hint = "; `php` names the document root, not a version" if is_version else ""

@@ -38,7 +38,7 @@ WEB_STOP_S = 10
 # A restart waits for a running job, but only for a limited time. After that the job is stopped, and has this long to
 # exit and record its result. That is enough even on a busy host.
 JOB_STOP_S = 30
-# After a switch between sites, the former site in charge takes at most this long to signal its workers to stop.
+# When the standby site takes over, the previously active site needs at most this long to tell its workers to stop.
 SWITCH_NOTICE_S = 3
 
 
@@ -222,7 +222,10 @@ class AppOptions(ResourceOptions):
     )
 
     def with_defaults_of_1_0(self) -> Self:
-        """Keep an image's ``port`` on the hosts, as version 1.0 did: changing it would cause an outage."""
+        """Return the options with Holdfast 1.0's default for ``host_port``, which was the image's ``port``.
+
+        Existing applications keep that default, because a change of port would cause an outage.
+        """
         keeps_port = self.image and not self.host_port and (self.port or 0) >= 1024
         return self.model_copy(update={"host_port": self.port}) if keeps_port else self
 
@@ -231,6 +234,7 @@ class AppOptions(ResourceOptions):
     def _allow_arguments(cls, text: object, validate: ValidatorFunctionWrapHandler, info: ValidationInfo) -> object:
         """Let an image's command begin with an option, because the image's entrypoint is the program."""
         if info.data.get("image") and isinstance(text, str) and text.startswith("-"):
+            # The validator expects a program as the first word, so give it a placeholder.
             return validate(f"entrypoint {text}").removeprefix("entrypoint ")
         return validate(text)
 
@@ -257,9 +261,13 @@ class AppOptions(ResourceOptions):
 
     @property
     def closes_files_within_s(self) -> float:
-        """The longest time that a single instance, its workers and its jobs take to stop at a switch of sites."""
-        stop_times_s = [duration_seconds(worker.stop_within) for worker in self.workers.values()]
-        stop_times_s += [WEB_STOP_S, *((JOB_STOP_S,) if self.schedule else ())]
+        """The longest time that the web server, workers and jobs take to stop when the other site takes over.
+
+        It is 0 unless the application has the option ``single``.
+        """
+        stop_times_s = [WEB_STOP_S, *(duration_seconds(worker.stop_within) for worker in self.workers.values())]
+        if self.schedule:
+            stop_times_s.append(JOB_STOP_S)
         return SWITCH_NOTICE_S + max(stop_times_s) if self.single else 0.0
 
     @property
@@ -334,7 +342,8 @@ def port_of(layer: Layer) -> int:
     """Return an application's port on the hosts. Adding or removing other layers never changes it."""
     options = AppOptions.of(layer)
     default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.name_hash(PORT_COUNT)
-    return (options.host_port if options.image else options.port) or default_port
+    configured_port = options.host_port if options.image else options.port
+    return configured_port or default_port
 
 
 def listen_port_of(layer: Layer) -> int:
@@ -358,6 +367,7 @@ def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
 
     This is a name that visitors use, if one is known, because some applications refuse all other names.
     """
+    # An application with ``clients`` is an internal service, which has no visitors.
     if AppOptions.of(layer).clients:
         return "127.0.0.1"
     names = requestable_names(AppOptions.of(layer).domains)

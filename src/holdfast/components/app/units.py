@@ -79,7 +79,8 @@ class UnitRole:
     - ``part_of``: the unit with which this one stops; "" for the application's main unit.
     - ``is_single``: whether the program runs on only one host at a time.
     - ``is_web_server``: whether the program answers the edge's requests.
-    - ``only_prepares``: whether the unit only prepares its host for a single instance, and keeps no process.
+    - ``only_prepares``: whether the unit only prepares the host and then exits. This applies to the main unit of an
+      application with the option ``single``, whose web server has a separate unit.
     - ``job``, ``record_command``: the name of a job, and the command that records its runs.
     """
 
@@ -97,7 +98,8 @@ class UnitRole:
 def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -> str:
     """Return the text of the unit ``name``, which runs the application's web server or one of its workers or jobs."""
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
-    bin_dirs = DEPENDENCY_BIN_DIRS if source and split_release_name(source.digest)[1] else ()
+    _, dependencies_digest = split_release_name(source.digest) if source else ("", "")
+    bin_dirs = DEPENDENCY_BIN_DIRS if dependencies_digest else ()
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     if container:
         run_command = container_command(context, container, command, is_web_server=role.is_web_server)
@@ -139,10 +141,10 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
 
 
 def _import_gate(context: Context) -> str:
-    """Return the file without which workers and jobs must not run, because data is being imported; "" for none."""
+    """Return the file that workers and jobs wait for while data is being imported; "" if there is no import."""
     if live_import := context.spec.live_imports.get(context.layer.name):
         return opened_file(live_import)
-    # The import of a dump ends with an apply, which removes the gate.
+    # This file never appears. Instead, the import of a dump ends with an apply, which rewrites the units without it.
     return "/nonexistent" if is_awaiting_import(context.spec, context.layer) else ""
 
 
@@ -174,7 +176,8 @@ def ports_drop_in(context: Context, name: str) -> File:
     so that adding a layer does not restart all applications.
 
     A container cannot take ports of the host, and the list would apply inside its namespace. Its drop-in is empty
-    instead of absent, because an apply removes that of version 1.0 only after the restart.
+    rather than absent, in order to overwrite the drop-in of Holdfast 1.0. An apply would delete that old file too
+    late, after the container's restart.
     """
     ports = () if AppOptions.of(context.layer).image else context.egress.ports
     other_ports = [port for port in ports if port != port_of(context.layer)]
@@ -183,7 +186,7 @@ def ports_drop_in(context: Context, name: str) -> File:
 
 def _slice_name(context: Context) -> str:
     """Return the slice in which an application's units share its ``memory_limit``; "" if it has no limit."""
-    # A dash in the name would make it a child of another application's slice.
+    # systemd reads dashes as nesting, so "app-shop" would become a child of the slice of "app".
     name = app_name(context.layer).replace("-", "_")
     return f"system-{name}.slice" if AppOptions.of(context.layer).memory_limit else ""
 

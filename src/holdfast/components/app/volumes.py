@@ -12,7 +12,7 @@ from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.volumes import CONTENTS, VolumeSettings, find_enclosing
 
-# Seeding a shared volume takes a while for each file. This is how long a start may go without progress.
+# How long a start may go without progress. Filling a new shared volume from the image can be slow.
 SEED_STALL_S = 600
 _PACKAGE_SETTINGS = re.compile(r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*")
 _KERNEL_PATH = re.compile(r"/(dev|proc|sys)(/.*)?")
@@ -25,7 +25,7 @@ def volume_parts(spec: Spec, layer: Layer) -> Iterator[Part]:
     settings = VolumeSettings(
         layer.name, name, first_container_id(layer), dict(options.volumes), folders, MOUNT_ROOT, sqlite_report(layer)
     )
-    # This file names no unit to restart, so that it is installed in time for the `before_release` command.
+    # A file without a `unit` to restart is installed early. This one must exist when `before_release` runs.
     yield launcher_file(program, "app volumes", records.to_json(settings))
     if options.settings:
         yield Directory(_settings_folder(layer), mode=0o700)
@@ -41,10 +41,12 @@ def volume_options(spec: Spec, layer: Layer) -> Iterator[str]:
     """Yield the podman options that mount the volumes and the settings files."""
     options, folders = AppOptions.of(layer), volume_folders(spec, layer)
     for path in sorted(options.volumes):
-        # The shared folder is mounted with noexec, but images run Git hooks and plugins from their volumes.
-        # A temporary volume is an anonymous one of podman's, which goes with its container.
-        source = f"{folders[path]}/{CONTENTS}:" if path in folders else ""
-        yield f"--volume={source}{path}{':exec,nosuid,nodev' if source else ''}"
+        if path in folders:
+            # "exec" overrides the shared folder's noexec, because images run Git hooks and plugins from volumes.
+            yield f"--volume={folders[path]}/{CONTENTS}:{path}:exec,nosuid,nodev"
+        else:
+            # A temporary volume has no folder. podman creates an anonymous volume, and removes it with the container.
+            yield f"--volume={path}"
     for path in sorted(options.settings):
         yield f"--volume={settings_path(layer, path)}:{path}:ro"
 
@@ -86,7 +88,7 @@ def check_volumes(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _find_volume_error(spec: Spec, layer: Layer, path: str, kind: str) -> tuple[str, str] | None:
-    """Return the message and the hint for a volume that is not possible."""
+    """Return the message and the hint for an invalid volume, or None for a valid one."""
     options = AppOptions.of(layer)
     if not options.image:
         return "only an image has volumes", "name the application's folders under `files`"
@@ -110,7 +112,7 @@ def _find_volume_error(spec: Spec, layer: Layer, path: str, kind: str) -> tuple[
 
 
 def sharing_remedy(spec: Spec) -> str:
-    """Return the steps that give a cluster a shared folder."""
+    """Return advice on how to add a shared folder, which needs three hosts, to the cluster file."""
     three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
     hosts_option = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
     first_step = "a third host, and " if len(three_hosts) == 2 else ""
@@ -138,7 +140,7 @@ def _find_sqlite_variable(options: AppOptions) -> str:
     if paths:
         kinds = {name: options.volumes.get(find_enclosing(path, options.volumes)) for name, path in paths.items()}
         return next((name for name, kind in kinds.items() if kind == "shared"), "")
-    # Without a path, the database may be on any volume.
+    # No variable has a path, so the database may be on any volume. Report it only if all of them are shared.
     if {options.volumes[path] for path in options.kept_volumes} != {"shared"}:
         return ""
     return next((name for name, text in options.environment.items() if "sqlite" in text.lower()), "")

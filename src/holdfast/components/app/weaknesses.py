@@ -121,7 +121,10 @@ def outage(context: Context, loss: Loss) -> Outage:
     has_local_files = len(options.shared_files(context.spec)) < len(options.kept_folders)
     if has_local_files and len(loss.surviving_hosts) < len(context.peers):
         return Outage(
-            UNTIL_REPAIRED, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS
+            UNTIL_REPAIRED,
+            "files that are not shared are missing",
+            data_loss="files in no backup yet",
+            impact=Impact.UPLOADS,
         )
     if options.single and len(loss.surviving_hosts) < len(context.peers):
         return Outage(TAKEOVER_S, f"application {context.layer.name} may have to start on another host")
@@ -141,20 +144,19 @@ def _check_image_tag(_spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
-    mistakes = (
-        (*_VARIABLE_MISTAKES, *_MULTI_HOST_MISTAKES)
-        if len(layer.hosts) > 1 and not options.single
-        else _VARIABLE_MISTAKES
-    )
+    runs_on_several_hosts = len(layer.hosts) > 1 and not options.single
+    mistakes = _VARIABLE_MISTAKES + _MULTI_HOST_MISTAKES if runs_on_several_hosts else _VARIABLE_MISTAKES
     for name, value in options.environment.items():
         for pattern, harm, remedy in mistakes:
+            # `volume_weaknesses` reports an SQLite database on a shared volume.
             if harm == _SQLITE_HARM and "shared" in options.volumes.values():
                 continue
             if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):
                 yield f"environment.{name}", harm, remedy
     port = options.environment.get("PORT", "")
-    knows_port = options.php or options.port or any("@@PORT@@" in text for text in options.environment.values())
-    if port.isdecimal() and port != str(listen_port_of(layer)) and not knows_port:
+    uses_port_reference = any("@@PORT@@" in text for text in options.environment.values())
+    is_port_configured = options.php or options.port or uses_port_reference
+    if port.isdecimal() and port != str(listen_port_of(layer)) and not is_port_configured:
         harm = f"this changes only the variable: requests still go to port {listen_port_of(layer)}"
         yield "environment.PORT", harm, "set `port` to the port that the program listens on"
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):

@@ -1,8 +1,9 @@
 """An application's background programs: workers on every host or on one at a time, and scheduled jobs.
 
-A *single* worker (one with the option ``single: true``) runs on only one host at a time, and so do jobs. So do the
-web server and all workers of an application with that option. All of them belong to one systemd target. Each host
-runs a *guard* (`service/single.py`), and the guard that holds a lock in the dcs starts that target.
+Some programs must run on only one host at a time: jobs, *single* workers (those with the option ``single: true``),
+and, if the whole application has that option, its web server and all its workers. These programs belong to one
+systemd target. Each host runs a *guard* (`service/single.py`), and the guard that holds a lock in the dcs starts
+that target.
 """
 
 import json
@@ -63,7 +64,7 @@ def guard_command(layer: Layer) -> tuple[str, str]:
 
 
 def switch_over(context: Context, target_host: str) -> Task:
-    """Return the task that moves the instance of an application with the option ``single``; see `move_task`."""
+    """Return the task that moves an application with the option ``single`` to ``target_host``; see `move_task`."""
     return move_task(context, guard_command(context.layer), target_host)
 
 
@@ -109,7 +110,8 @@ def _guard_parts(context: Context) -> Iterator[Part]:
     yield from _certificates(context.host.name, f"{folder}/tls")
 
     is_single = AppOptions.of(layer).single
-    daemons = [*((web_unit(layer),) if is_single else ()), *workers_by_unit(layer, single=True)]
+    web_units = [web_unit(layer)] if is_single else []
+    daemons = [*web_units, *workers_by_unit(layer, single=True)]
     services = [*daemons, *(_job_unit(layer, name) for name in jobs)]
     # The guard tries the broker (the server of the lock) on its own host first.
     brokers = sorted(context.bindings_of(LockTerms), key=lambda broker: broker.host != context.host)

@@ -13,7 +13,7 @@ from holdfast.model.spec import Layer, Problem, Spec
 
 # Commands that run as root in the application's units see the mounts too. Mount points are therefore allowed only in
 # directory trees that hold no programs or settings of the system.
-TREES = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
+ALLOWED_TREES = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
 _SYSTEM_FOLDER = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|private|python3?|systemd)")
 
 
@@ -53,8 +53,8 @@ def _files_entry(layer: Layer, path: str) -> str:
 
 
 def _top_folder_in_tree(path: str) -> str:
-    """Return a path's first folder below one of `TREES` ("x" for /var/lib/x/y), or "" for other paths."""
-    for tree in TREES:
+    """Return a path's first folder below one of `ALLOWED_TREES` ("x" for /var/lib/x/y), or "" for other paths."""
+    for tree in ALLOWED_TREES:
         if path.startswith(f"{tree}/"):
             return path.removeprefix(f"{tree}/").partition("/")[0]
     return ""
@@ -72,12 +72,14 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     # Other services keep their data in /var/lib, so a document root there must also belong to the package.
     option_by_path = {options.php: "php"} if options.package and options.php.startswith("/var/lib/") else {}
     option_by_path |= dict.fromkeys(options.writable, "writable")
+    allowed_trees = f"{', '.join(ALLOWED_TREES[:-1])} or {ALLOWED_TREES[-1]}"
     for path, option in option_by_path.items():
         name = _top_folder_in_tree(path)
         if not name.startswith(package_prefix) or name.startswith(engines) or _SYSTEM_FOLDER.fullmatch(name):
-            hint = f"it must be in {', '.join(TREES[:-1])} or {TREES[-1]}, in a folder named after the package"
+            hint = f"it must be in {allowed_trees}, in a folder named after the package"
             message = f"{path} does not belong to package {options.package} alone"
             yield Problem(("layers", layer.name, option), message, hint)
+    # Paths that end in the same entry of ``files`` share a folder. A private path must not share with a public one.
     public_paths = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
     public_by_entry = {_files_entry(layer, path): path for path in public_paths if _files_entry(layer, path)}
     for path in options.writable:
@@ -88,6 +90,7 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     # symlink, and root would then mount the inner folder wherever that symlink points.
     site_folders = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]
     for outer, inner in permutations((*options.writable, *site_folders), 2):
-        if f"{inner}/".startswith(f"{outer}/") and {outer, inner} & {*options.writable}:
+        involves_option = outer in options.writable or inner in options.writable
+        if involves_option and f"{inner}/".startswith(f"{outer}/"):
             yield Problem(option_path, f"{inner} is writable already, as part of {outer}", "name only one of them")
             return

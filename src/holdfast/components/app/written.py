@@ -36,7 +36,8 @@ def written_folders(names: Collection[str], root: str = ".") -> tuple[str, ...]:
     """
     all_names, folders = set(names), set[str]()
     # The program may be at the top of the source, or in the document root.
-    for prefix in ("",) if root == "." else ("", f"{root}/"):
+    prefixes = [""] if root == "." else ["", f"{root}/"]
+    for prefix in prefixes:
         for marker, program_folders in _FOLDERS_BY_MARKER.items():
             if prefix + marker in all_names:
                 folders.update(prefix + folder for folder in program_folders)

@@ -154,14 +154,15 @@ def run(
     if release in history.read():
         print("the command has already run for this release")
         return
-    for pause_s in (*PAUSES_S, 0):
+    # The last attempt is not followed by a pause.
+    for pause_s in (*PAUSES_S, None):
         exit_code, watcher_code = run_once(settings, history, folder, command)
         if watcher_code == BLOCKED_TOO_LONG:
             raise HostError("the migration blocked customers and was aborted: split it up, or raise `longest_lock`")
-        # The watcher's code decides about a retry, because the command may skip a cancelled step and still succeed.
+        # Only the watcher's exit code shows whether to retry: the command may skip a cancelled step and exit with 0.
         if watcher_code == NO_LOCK_CONFLICT:
             break
-        if not pause_s:
+        if pause_s is None:
             raise HostError("other sessions blocked every attempt to migrate: end those sessions, or release later")
         print(f"the migration was cancelled to avoid blocking other sessions; retrying in {pause_s} s", flush=True)
         time.sleep(pause_s)
@@ -176,7 +177,10 @@ def run_once(
     settings: BeforeReleaseSettings, history: DatabaseHistory | FileHistory, folder: str, command: str
 ) -> tuple[int, int]:
     """Run the command once. Return its exit code and that of the database's watcher."""
-    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment_file, "HOLDFAST_UNIT": current_unit()}
+    environment = os.environ | {
+        "HOLDFAST_ENVIRONMENT": settings.environment_file,
+        "HOLDFAST_UNIT": read_current_unit(),
+    }
     argv = [settings.runner, folder, "sh", "-ec", command]
     # No timeout is needed here: the systemd unit that runs this program has one.
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
@@ -188,12 +192,16 @@ def run_once(
     with commands.spawn(watch_argv, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
         exit_code = migrate().exit_code
         assert watcher.stdin
+        # Closing its standard input tells the watcher to exit.
         watcher.stdin.close()
         return exit_code, watcher.wait()
 
 
-def current_unit() -> str:
-    """Return the service that this process runs in, or "". The runner stops the command when that service stops."""
+def read_current_unit() -> str:
+    """Return the systemd service that this process runs in, or "".
+
+    `BeforeReleaseSettings.runner` needs this name in order to stop the command when the service stops.
+    """
     name = Path("/proc/self/cgroup").read_text().strip().rpartition("/")[2]
     return name if name.endswith(".service") else ""
 

@@ -1,4 +1,8 @@
-"""What the modules of the guard (`single.py`) share: its settings, the lock in the dcs, and calls to systemd."""
+"""Settings, the lock in the dcs, and systemd helpers for the guard.
+
+The *guard* (`single.py`) runs on each host of an application. It ensures that certain programs run on only one host
+at a time: the host that holds the lock. It reaches the dcs through services called *brokers*.
+"""
 
 from typing import Any, NamedTuple
 
@@ -25,10 +29,11 @@ class Job(NamedTuple):
 
 
 class InstanceSettings(NamedTuple):
-    """What the guard needs for an application with the option ``single``.
+    """Settings for an application with the option ``single``, whose web server is called the *instance*.
 
     - ``unit``, ``guard_unit``: the units of the web server and of the guard.
-    - ``fence_file``, ``fence_table``: the nftables rules that cut the instance off at a deadline, and their table.
+    - ``fence_file``, ``fence_table``: the nftables rules that reset the instance's connections once a deadline has
+      passed, and the table that holds those rules.
     - ``permit_file``: exists while this host holds the lock. Without it the web server's unit does not start.
     - ``failure_file``: is touched when this host gives up the lock because the web server keeps exiting.
     - ``shared_folders``: the directories that the instance needs.
@@ -76,7 +81,7 @@ class LockStore:
 
     def take(self, lease_s: int) -> str:
         """Take the lock and return its lease, or "" if another host was faster. Raises DcsError."""
-        # A broker that fails moves to the end of the list, so the first one is the one that has just answered.
+        # Ask only the first broker. It has just answered, because brokers that fail move to the end of the list.
         broker = DcsGateway(self._brokers.endpoints[:1], "", self._brokers.context, timeout_s=TAKE_TIMEOUT_S)
         return str(broker.post("/take", {"lock": self._lock, "lease_s": lease_s})["lease"])
 

@@ -35,7 +35,9 @@ _READS_VARIABLE = re.compile(r"""(?i)(?:\$\{|env:|env\(\s*['"])(\w+)""")
 _SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
 # PHP code that prints the names of the settings that may be changed per directory. Only these are translated, because
 # an obsolete setting could keep PHP from starting.
-LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"] & INI_PERDIR) echo $name, "\\n";'
+LIST_CHANGEABLE_SETTINGS = (
+    'foreach (ini_get_all() as $name => $info) if ($info["access"] & INI_PERDIR) echo $name, "\\n";'
+)
 
 
 def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
@@ -53,7 +55,7 @@ def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collect
 def _should_apply(setting: Setting) -> bool:
     if setting.is_conditional or setting.name in MANAGED_SETTINGS:
         return False
-    # The path may have existed only on the old server. Applying the setting would then break every page.
+    # Skip a setting that names a missing file, such as one on the old server: it would break every page.
     is_file_path = setting.value.startswith("/") and setting.name != "session.cookie_path"
     return not is_file_path or os.path.lexists(setting.value)
 
@@ -79,8 +81,9 @@ def to_directory_section(folder: Path, text: str, known_directives: Collection[s
         if is_known(directive.text) and all(map(is_known, directive.sections))
     )
     rules = HTTPS.sub("%{ENV:VISITOR_HTTPS}", "\n".join(known_lines))
-    block = f'<Directory "{folder}">\nAllowOverride None\n{rules}\n</Directory>\n'
-    return f'{block}<Directory "{folder}/*">\nAllowOverride All Nonfatal=Unknown\n</Directory>\n'
+    # "AllowOverride None" disables the original file. The second section enables `.htaccess` again in subfolders.
+    section = f'<Directory "{folder}">\nAllowOverride None\n{rules}\n</Directory>\n'
+    return f'{section}<Directory "{folder}/*">\nAllowOverride All Nonfatal=Unknown\n</Directory>\n'
 
 
 def find_htaccess_files(folder: Path, writable_folders: Collection[str]) -> Iterator[tuple[Path, str]]:
@@ -118,7 +121,7 @@ def main(root: Path, conf: str, output_dir: Path, writable_folders: Collection[s
     texts = dict(find_htaccess_files(root, writable_folders))
     hide_variables("\n".join(texts.values()), output_dir, writable_folders)
     if texts_with_php := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
-        changeable = commands.output(("php", "-r", LIST_CHANGEABLE), TIMEOUT_S).split()
+        changeable = commands.output(("php", "-r", LIST_CHANGEABLE_SETTINGS), TIMEOUT_S).split()
         sections = (format_ini_settings(folder, root, text, changeable) for folder, text in texts_with_php.items())
         _write(output_dir / "htaccess.ini", "".join(sections))
     if texts_with_https := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
@@ -128,11 +131,12 @@ def main(root: Path, conf: str, output_dir: Path, writable_folders: Collection[s
         for folder, text in texts_with_https.items():
             candidate = accepted_conf + to_directory_section(folder, text, known_directives)
             _write(output_dir / "htaccess.conf", candidate)
-            if (result := commands.run((APACHE, "-e", "error", "-f", conf, "-t"), TIMEOUT_S)).ok:
+            syntax_check = commands.run((APACHE, "-e", "error", "-f", conf, "-t"), TIMEOUT_S)
+            if syntax_check.ok:
                 accepted_conf = candidate
             else:
                 _write(output_dir / "htaccess.conf", accepted_conf)
-                print(f"%{{HTTPS}} stays off in {folder}/.htaccess: {result.failure}", file=sys.stderr)
+                print(f"%{{HTTPS}} stays off in {folder}/.htaccess: {syntax_check.failure}", file=sys.stderr)
 
 
 def _write(path: Path, text: str) -> None:

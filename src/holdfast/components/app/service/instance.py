@@ -1,9 +1,11 @@
 """The guard's rules for an application with the option ``single``, whose web server is called the *instance*.
 
-Two instances on one volume can corrupt it. Killing the old one in time is not enough to prevent that: on a host that
-was frozen, the instance wakes up together with its guard. So the kernel enforces the lease. With every renewal the
-guard moves a deadline in the host's packet filter, the *fence*. Past the deadline the kernel resets the connections
-of the instance and of the shared folder's client, whether or not any process gets to run.
+The guard (`single.py`) runs the instance only while its host holds a lock in the dcs, whose lease it must renew.
+
+Two instances on one volume can corrupt it. It is not enough that the guard kills the old instance before the lease
+expires: if the whole host was frozen, the instance resumes before the guard can act. So the kernel enforces the
+lease. The *fence* is a packet filter rule with a deadline, which the guard extends at every renewal. Once the
+deadline has passed, the fence *closes*: the kernel resets the connections of the instance and of the shared folder.
 """
 
 import time
@@ -18,8 +20,10 @@ from holdfast.host.waiting import FOREVER, wait_until
 
 # The fence closes this long after the last renewal was requested, and so a second before the lease can expire.
 INSTANCE_LEASE_S, DEADLINE_S = 8, 7
-# How long the other guards leave a free lock to the chosen successor, or to hosts whose shared folder works.
-SUCCESSOR_GRACE_S, FOLDER_TIMEOUT_S = 10.0, 2.0
+# For this long, only a preferred host may take a free lock: see `InstancePolicy.may_take`.
+SUCCESSOR_GRACE_S = 10.0
+# A shared folder that does not answer within this time counts as unavailable.
+FOLDER_TIMEOUT_S = 2.0
 # A host gives up the lock after this many restarts of the instance in a row. It does so at most once in
 # `FAILURE_MEMORY_S`, so that an instance which fails everywhere does not keep moving.
 RESTARTS_MAX, FAILURE_MEMORY_S = 5, 600
@@ -54,7 +58,7 @@ class LockPolicy:
         return not self._store.read("host")
 
     def prepare(self) -> None:
-        """Do the work in the dcs that follows taking the lock."""
+        """Update the dcs after the lock was taken, before the programs start."""
 
     def permit_start(self, renewed_at: float) -> None:
         """Let the programs start, under a lease whose renewal was requested at the monotonic time ``renewed_at``."""
@@ -84,14 +88,17 @@ class InstancePolicy(LockPolicy):
         self._free_since, self._deadline = inf, 0.0
 
     def may_take(self) -> bool:
-        """Return whether the lock is free, and this host is a good choice or has waited for a better one."""
+        """Return whether the lock is free, and either this host is preferred or `SUCCESSOR_GRACE_S` have passed.
+
+        A host is preferred if the stored handover allows it and its shared folders work.
+        """
         if self._store.read("host"):
             self._free_since = inf
             return False
         self._free_since = min(self._free_since, time.monotonic())
         if time.monotonic() - self._free_since >= SUCCESSOR_GRACE_S:
             return True
-        # Every holder leaves this note. Without it the dcs may have lost its data while an instance still runs.
+        # Every holder stores a handover. If there is none, the dcs may have lost its data while an instance runs.
         if not self._store.read(HANDOVER_NOTE):
             return False
         return read_handover(self._store).prefers(self._host) and self._has_shared_folders()
@@ -125,22 +132,22 @@ class InstancePolicy(LockPolicy):
         self._free_since = inf
 
     def choose_successor(self) -> None:
-        """Return a failing instance to the host that it came from, and keep one that is only being restarted."""
+        """Name the previous host as successor if the instance fails here, or this host if the guard restarts."""
         if self._is_giving_up:
             successor = "" if self._previous_host == self._host else self._previous_host
             write_handover(self._store, Handover(self._host, successor))
         elif "restart" in systemctl("list-jobs", "--no-legend", self._settings.guard_unit).split():
-            # A restart loads new settings, which the other hosts may not have yet.
+            # Keep the instance here: a restart loads new settings, which the other hosts may not have yet.
             write_handover(self._store, Handover(self._host, self._host))
 
     def _has_shared_folders(self) -> bool:
         folders = self._settings.shared_folders
-        return not folders or not commands.run(("stat", "--file-system", *folders), FOLDER_TIMEOUT_S).exit_code
+        return not folders or commands.run(("stat", "--file-system", *folders), FOLDER_TIMEOUT_S).exit_code == 0
 
     def _move_deadline(self, renewed_at: float) -> None:
         self._deadline = renewed_at + DEADLINE_S
-        # A point in time, not a duration: a freeze between this line and the command must not extend the lease.
-        # The wall clock is read first for the same reason.
+        # Pass an absolute time, so that a freeze of the host before the command runs cannot postpone the deadline.
+        # Likewise, the wall clock is read before the monotonic one: a freeze in between makes the deadline earlier.
         deadline_unix_s = int(time.time() + self._deadline - time.monotonic())
         argv = ("nft", "--define", f"deadline={deadline_unix_s}", "--file", self._settings.fence_file)
         # No timeout: systemd's watchdog ends a guard that hangs.
@@ -148,7 +155,7 @@ class InstancePolicy(LockPolicy):
 
     def _keeps_exiting(self) -> bool:
         lines = systemctl("show", "--property=SubState,NRestarts", self._settings.unit).splitlines()
-        properties = dict(line.partition("=")[::2] for line in lines)
+        properties = {name: value for name, _, value in (line.partition("=") for line in lines)}
         return properties.get("SubState") == "auto-restart" and int(properties["NRestarts"]) >= RESTARTS_MAX
 
 

@@ -18,7 +18,7 @@ from holdfast.model.volumes import CONTENTS, IDS_PER_APP, VolumeSettings, paths_
 
 PODMAN = ("podman", "--events-backend=none")
 MOUNT_TIMEOUT_S = 60.0
-ACCOUNTS_BYTES_MAX = 2**20
+ACCOUNTS_FILE_MAX_BYTES = 2**20
 
 
 class ImageConfig(NamedTuple):
@@ -46,17 +46,17 @@ def _read_blob(image: Path, digest: str) -> Any:
 
 
 def prepare_volumes(settings: VolumeSettings, image: Path) -> None:
-    """Make sure that every volume exists. One that exists is not examined. Raises HostError, OSError."""
+    """Create the missing volumes from the image, and leave existing ones unchanged. Raises HostError, OSError."""
     for path, folder_name in sorted(settings.folders.items()):
         folder = Path(folder_name)
         if settings.kinds[path] == "shared":
-            # Only an apply creates this folder, and only while the shared folder is mounted.
+            # Wait for the shared folder to be mounted. This subfolder exists only there; `holdfast apply` creates it.
             wait_until(f"{folder}: holdfast status shows why", partial(os.path.isdir, folder), MOUNT_TIMEOUT_S)
         if not folder.is_dir() or folder.stat().st_uid != settings.first_id:
             files.make_folder(folder, 0o700, settings.first_id, settings.first_id)
         if (folder / CONTENTS).exists():
             continue
-        # The lock's holder may have any number of files to copy. If its host dies, the lock is released.
+        # No timeout: the lock's holder may have many files to copy, and the lock is released if its host dies.
         with locks.hold_lock(folder.with_name(f".seed-{folder.name}.lock"), FOREVER):
             if not (folder / CONTENTS).exists():
                 with mount_image(settings, image) as root:
@@ -65,7 +65,7 @@ def prepare_volumes(settings: VolumeSettings, image: Path) -> None:
 
 @contextmanager
 def mount_image(settings: VolumeSettings, image: Path) -> Iterator[Path]:
-    """Yield the root of an image, in which files have the owners that they have for the application's containers."""
+    """Mount an image and yield its root. File owners are mapped to host IDs as in the application's containers."""
     name = f"{settings.container}.seed"
     options = unpack_options(settings.first_id)
     try:
@@ -81,13 +81,13 @@ def seed_volume(settings: VolumeSettings, path: str, root: Path, user: str) -> N
     If the image lacks the directory, the volume belongs to ``user``. Raises HostError, OSError.
     """
     folder, source = Path(settings.folders[path]), resolve_in_image(root, path)
-    # Each host has its own draft, because one that was cut off may go on copying without the lock.
+    # Each host copies into its own draft folder, because a disconnected host may lose the lock and keep copying.
     drafts = folder.with_name(f".seed-{folder.name}")
     draft = drafts / os.uname().nodename
     files.make_folder(drafts, 0o700)
     files.remove(draft)
     if source.is_dir():
-        # Devices are left out. So are the files of an inner volume, which gets them itself.
+        # Copy neither devices nor the files of a nested volume, which is filled separately.
         excludes = (f"--exclude=/{inner_path}/*" for inner_path in paths_inside(path, settings.kinds))
         commands.output(
             ("rsync", "-rlptgoH", "--numeric-ids", "--inplace", *excludes, f"{source}/", draft), DATA_STALL
@@ -100,12 +100,11 @@ def seed_volume(settings: VolumeSettings, path: str, root: Path, user: str) -> N
 
 
 def resolve_in_image(root: Path, path: str) -> Path:
-    """Return the place of an image's ``path`` below ``root``. Symlinks lead where they do in a container."""
+    """Resolve ``path`` in the image mounted at ``root``, following symlinks as a container would."""
     for _ in range(files.MAX_LINKS):
         inner_path = PurePosixPath(posixpath.normpath("/" + path.lstrip("/")).lstrip("/"))
-        link = next(
-            (part for part in (*reversed(inner_path.parents), inner_path) if (root / part).is_symlink()), None
-        )
+        prefixes = (*reversed(inner_path.parents), inner_path)
+        link = next((prefix for prefix in prefixes if (root / prefix).is_symlink()), None)
         if link is None:
             return root / inner_path
         path = str("/" / link.parent / (root / link).readlink() / inner_path.relative_to(link))
@@ -115,10 +114,14 @@ def resolve_in_image(root: Path, path: str) -> Path:
 def find_user_ids(root: Path, user: str) -> tuple[int, int]:
     """Return the UID and GID in the container for an image's ``USER``. Raises HostError if there are none."""
     name, _, group = (user or "0").partition(":")
-    # A number needs no entry. Its group is then root's.
-    account = _find_account(root, "/etc/passwd", name) or ("", "", name, "0")
-    group_account = _find_account(root, "/etc/group", group) or ("", "", group)
-    uid, gid = account[2], group_account[2] if group else account[3]
+    if passwd_entry := _find_account(root, "/etc/passwd", name):
+        uid, gid = passwd_entry[2:4]
+    else:
+        # A numeric user needs no entry in /etc/passwd. Its default group is then root.
+        uid, gid = name, "0"
+    group_entry = _find_account(root, "/etc/group", group)
+    if group:
+        gid = group_entry[2] if group_entry else group
     if not all(number.isdecimal() and int(number) < IDS_PER_APP for number in (uid, gid)):
         raise HostError(f"the image's user {user!a} does not exist, or has an ID above {IDS_PER_APP - 1}")
     return int(uid), int(gid)
@@ -127,6 +130,8 @@ def find_user_ids(root: Path, user: str) -> tuple[int, int]:
 def _find_account(root: Path, path: str, name: str) -> Sequence[str]:
     """Return the fields of the line with this name or ID in an image's /etc/passwd or /etc/group; () if none."""
     with suppress(FileNotFoundError), files.open_for_reading(resolve_in_image(root, path)) as file:
-        accounts = (line.split(":") for line in file.read(ACCOUNTS_BYTES_MAX).decode(errors="replace").splitlines())
+        accounts = (
+            line.split(":") for line in file.read(ACCOUNTS_FILE_MAX_BYTES).decode(errors="replace").splitlines()
+        )
         return next((fields for fields in accounts if len(fields) > 3 and name in (fields[0], fields[2])), ())
     return ()

@@ -14,7 +14,7 @@ import stat
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import count
+from itertools import chain, count
 from pathlib import Path
 
 from holdfast.host import files
@@ -88,13 +88,14 @@ def copy_and_set_aside(local_folder: Path, shared_folder: Path) -> None:
     This is safe to repeat after an interruption.
     """
     check(local_folder, shared_folder)
-    names = (local_folder.with_name(f"{local_folder.name}.before-sharing{number or ''}") for number in count())
-    old_copy = next(candidate for candidate in names if not os.path.lexists(candidate))
+    suffixes = chain([""], count(1))
+    candidates = (local_folder.with_name(f"{local_folder.name}.before-sharing{suffix}") for suffix in suffixes)
+    old_copy = next(candidate for candidate in candidates if not os.path.lexists(candidate))
     try:
         shared_folder.stat()
     except PermissionError:
-        # At a standby site the shared folder is inaccessible, and nothing is copied. Copying would be useless too:
-        # the folder mirrors the site in charge, so any files copied into it would be deleted.
+        # At a standby site the shared folder is inaccessible, so nothing is copied. The folder mirrors the one at the
+        # active site, so any files copied into it would be deleted anyway.
         report = (
             f"{local_folder} is shared now, but this site is the standby: this host's files are only in {old_copy}."
         )
@@ -110,11 +111,11 @@ def copy_tree(local_folder: Path, shared_folder: Path, old_copy: Path) -> str:
 
     ``old_copy`` is the path to which the caller will rename the local folder. It is used only in the report.
     """
-    differing = [
-        path.relative_to(local_folder)
-        for path in walk(local_folder)
-        if not copy_entry(path, shared_folder / path.relative_to(local_folder))
-    ]
+    differing = []
+    for path in walk(local_folder):
+        relative_path = path.relative_to(local_folder)
+        if not copy_entry(path, shared_folder / relative_path):
+            differing.append(relative_path)
     report = f"{local_folder} is shared now. This host's files are also in {old_copy}: delete that after checking."
     if differing:
         report += f" Other hosts had a different version of {len(differing)} of the files, such as {differing[0]}."
@@ -173,8 +174,9 @@ def main(verb: str, *arguments: str) -> None:
         for local_folder in paths:
             print_report(report_file(local_folder))
         return
+    action = {"check": check, "merge": merge}[verb]
     for local_folder, shared_folder in zip(paths[::2], paths[1::2], strict=True):
-        {"check": check, "merge": merge}[verb](local_folder, shared_folder)
+        action(local_folder, shared_folder)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
-"""app-single SETTINGS [SUBCOMMAND]: the guard that runs an application's single programs on one host.
+"""app-single SETTINGS [SUBCOMMAND]: the guard that runs certain programs of an application on one host only.
 
-Single workers, scheduled jobs, and the web server of an application with the option ``single`` must run on only one
-host at a time. The guards of all hosts compete for one lock in the dcs, which they reach through services called
-*brokers*.
+These *single programs* are the scheduled jobs, the workers with the option ``single``, and the web server if the
+whole application has that option. The guards of all hosts compete for one lock in the dcs (etcd), which they reach
+through services called *brokers*.
 
 The guard that holds the lock starts a systemd target, which contains all those programs and the timers of the jobs.
 It then keeps renewing the lock's lease. If it cannot, it kills these programs before the lease expires. Only after
@@ -118,7 +118,7 @@ def kill_units(settings: GuardSettings, policy: LockPolicy) -> None:
     systemctl("stop", "--no-block", settings.target)
     systemctl("kill", "--signal=KILL", *settings.units)
     systemctl("stop", settings.target, *settings.units)
-    # Otherwise the host would count as degraded for as long as the programs run elsewhere.
+    # Killed units count as failed, which would mark this host as degraded while the programs run elsewhere.
     systemctl("reset-failed", *settings.units)
     policy.clean_up()
 
@@ -191,13 +191,21 @@ def end_record(last_run: JsonObject, calendar: str, now: datetime) -> JsonObject
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
 
 
+def _read_unit_states(units: list[str]) -> list[dict[str, str]]:
+    """Return the `UNIT_PROPERTIES` of each unit."""
+    unit_states = []
+    for block in systemctl("show", f"--property={UNIT_PROPERTIES}", *units).split("\n\n"):
+        assignments = (line.partition("=") for line in block.splitlines())
+        unit_states.append({name: value for name, _, value in assignments})
+    return unit_states
+
+
 def read_status(settings: GuardSettings) -> JsonObject:
     """Return the lock's holder and each job's last run. The holder also reports its units and its running jobs."""
     store = LockStore(settings)
     host = store.read("host")
     units = settings.units if host == settings.host else []
-    blocks = systemctl("show", f"--property={UNIT_PROPERTIES}", *units).split("\n\n") if units else []
-    unit_states = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
+    unit_states = _read_unit_states(units) if units else []
     jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings.jobs}
     active_units = {
         unit_state["Id"] for unit_state in unit_states if unit_state["ActiveState"] in ("activating", "active")
@@ -209,9 +217,13 @@ def read_status(settings: GuardSettings) -> JsonObject:
 def collect_instance(settings_file: str, gate_file: str, collector: str, options: JsonObject) -> JsonObject:
     """Collect the health of an application with the option ``single``. Raises HostError, OSError.
 
-    Returns the keys of `read_status`, and ``guard`` (its unit's state) and ``gave_up``. On the host that holds the
-    lock, ``health`` is the answer of the function ``collector`` of `host/collectors.py`, called with ``options``.
-    That key is absent if ``gate_file`` is given but missing: the instance then waits for its site to be in charge.
+    The result has the keys of `read_status`, and these:
+
+    - ``guard``: the state of the guard's unit.
+    - ``gave_up``: whether this host recently released the lock because the web server kept exiting.
+    - ``health``: the result of calling the function ``collector`` of `host/collectors.py` with ``options``. Only the
+      lock's holder reports it. If ``gate_file`` is given, that file must exist too; it is missing at a standby site,
+      where the web server does not run.
     """
     settings = records.read(GuardSettings, Path(settings_file))
     if not settings.instance:

@@ -23,8 +23,8 @@ from holdfast.model.volumes import CONTENTS, LOCAL_ROOT, VolumeSettings, find_en
 from .seeding import PODMAN, prepare_volumes, read_image_config
 from .sharing import is_sqlite
 
-# Beside the folders of volumes, this folder holds the files that an operator has set aside.
-UNUSED = ".unused"
+# The folder, next to those of the volumes, for files that an operator has set aside.
+SET_ASIDE_FOLDER = ".unused"
 INSPECT_TIMEOUT_S = 60.0
 # The search for SQLite examines this many entries of each volume, the shallowest first.
 SEARCHED_ENTRIES_MAX, ENTRIES_PER_FOLDER_MAX = 3000, 200
@@ -64,14 +64,17 @@ def read_anonymous_volumes(container: str) -> dict[str, Path]:
 
 
 def refuse_erasing(settings: VolumeSettings, anonymous_volumes: dict[str, Path]) -> None:
-    """Raise HostError, with instructions, if a container of version 1.0.0 has files that a restart would erase."""
+    """Raise HostError, with instructions, if a restart would erase files in a container's anonymous volumes.
+
+    Containers that Holdfast 1.0.0 started can have such files.
+    """
     for path, source in anonymous_volumes.items():
-        # The parent has the volume's random name, so an older copy is not mistaken for this one.
-        copy = Path(LOCAL_ROOT, UNUSED, f"{settings.application}-{source.parent.name[:12]}")
+        # Name the copy after the volume's random ID, so that the copy of an earlier volume is not mistaken for it.
+        copy = Path(LOCAL_ROOT, SET_ASIDE_FOLDER, f"{settings.application}-{source.parent.name[:12]}")
         if settings.kinds.get(path) == "temporary" or copy.exists() or not has_entries(source):
             continue
         unit, draft = f"{settings.container}.service", f"{copy}.part"
-        # While the container is frozen, it can neither change a file nor lead cp astray with a symlink.
+        # While the container is frozen, it can neither change a file nor redirect cp with a symlink.
         save_command = (
             f"mkdir -p {LOCAL_ROOT} && install -d -m 700 {copy.parent} && systemctl freeze {unit} && "
             f"cp -aT {source} {draft} && sync -f {draft} && mv -T {draft} {copy}; systemctl thaw {unit}"
@@ -85,12 +88,14 @@ def refuse_erasing(settings: VolumeSettings, anonymous_volumes: dict[str, Path])
 def find_hidden_files(settings: VolumeSettings) -> Iterator[tuple[str, Path, Path]]:
     """Yield the stored directories that a container would no longer see. Raises OSError.
 
-    Each comes between its path in the container and the folder of the volume that it is stored in.
+    Each result is a tuple: (path in the container, directory on the host, folder of the volume that contains it).
     """
     prefix = folder_name(settings.application, "/")
+    # Volumes that the settings no longer list. A folder's name encodes its path in the container, with "+" for "/".
     for folder in (*Path(LOCAL_ROOT).glob(f"{prefix}*"), *Path(settings.shared_root).glob(f"*/{prefix}*")):
         if str(folder) not in settings.folders.values() and has_entries(folder / CONTENTS):
             yield "/" + folder.name.removeprefix(prefix).replace("+", "/"), folder / CONTENTS, folder
+    # Directories of a volume that a nested volume would cover.
     for path in settings.kinds:
         if (outer_path := find_enclosing(path, settings.kinds)) in settings.folders:
             folder = Path(settings.folders[outer_path])
@@ -101,7 +106,7 @@ def find_hidden_files(settings: VolumeSettings) -> Iterator[tuple[str, Path, Pat
 def refuse_hiding(settings: VolumeSettings) -> None:
     """Raise HostError, with instructions, if a change of the option ``volumes`` would hide files."""
     for path, directory, folder in find_hidden_files(settings):
-        copy = folder.parent / UNUSED / folder_name(settings.application, path)
+        copy = folder.parent / SET_ASIDE_FOLDER / folder_name(settings.application, path)
         raise HostError(
             f"the container would no longer see its files of {path}, which are in {directory}. Undo the change of "
             f"`volumes`, or stop the application on every host (systemctl stop {settings.container}) and set them "
@@ -111,14 +116,14 @@ def refuse_hiding(settings: VolumeSettings) -> None:
 
 
 def describe_reuse(settings: VolumeSettings, path: str, copy: Path) -> str:
-    """Return the instructions that put saved files into the volume at ``path``, or into the one around it."""
+    """Return the instructions that put saved files into the volume at ``path``, or into the enclosing volume."""
     volume = path if path in settings.kinds else find_enclosing(path, settings.kinds)
     if volume not in settings.folders or not path.isprintable():
         return ""
     folder = Path(settings.folders[volume])
     inner_path = shlex.quote(f"/{CONTENTS}{path.removeprefix(volume)}")
     target = f"{folder}{inner_path}"
-    # The container may have put symlinks on the way to the target, or into it. rsync replaces the latter.
+    # The container may have planted symlinks. This test refuses any in the target's path; rsync replaces those below.
     has_no_link = f'test "$(realpath -m {target})" = "$(realpath {folder})"{inner_path}'
     hosts = "one host only" if settings.kinds[volume] == "shared" else "each host"
     return (
@@ -129,7 +134,7 @@ def describe_reuse(settings: VolumeSettings, path: str, copy: Path) -> str:
 
 
 def has_entries(directory: Path) -> bool:
-    """Return whether a directory exists and is not empty. One behind a container's symlink does not count."""
+    """Return whether a directory exists and is not empty. Returns False if its path contains a symlink."""
     with suppress(FileNotFoundError, NotADirectoryError, files.UnsafePathError):
         return any(list_entries(directory))
     return False
@@ -144,7 +149,7 @@ def list_entries(directory: Path) -> list[tuple[Path, bool]]:
 
 def find_sqlite(contents: Path) -> Path | None:
     """Return an SQLite database near the top of a directory tree, if there is one."""
-    pending = deque([(contents, True)])
+    pending = deque([(contents, True)])  # Pairs of (path, is_directory).
     for _ in range(SEARCHED_ENTRIES_MAX):
         if not pending:
             break
@@ -159,7 +164,7 @@ def find_sqlite(contents: Path) -> Path | None:
 
 
 def report_sqlite(settings: VolumeSettings) -> None:
-    """Write the report: the paths in the container of one SQLite database of each shared volume."""
+    """Search each shared volume for an SQLite database, and write their paths in the container to the report file."""
     paths = []
     for volume, folder in settings.folders.items():
         if settings.kinds[volume] == "shared" and (database := find_sqlite(Path(folder, CONTENTS))):
