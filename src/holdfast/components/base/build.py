@@ -1,4 +1,4 @@
-"""The parts that every host gets before any engine."""
+"""The parts (packages, files, units and steps) that every host gets before any engine is installed."""
 
 import json
 from dataclasses import replace
@@ -29,7 +29,8 @@ from holdfast.model.templates import render
 RESERVE_PROGRAM = "/usr/local/lib/holdfast/base-reserve"
 OPERATORS_PROGRAM, OPERATOR_KEYS_FILE = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
-# The options in Debian's own unit. From Debian 14 on, it expects chronyd to stay in the foreground.
+# The options with which Debian's chrony.service starts chronyd. From Debian 14 on, that unit expects chronyd to stay
+# in the foreground.
 CHRONYD_OPTIONS = {Debian.TRIXIE: "$DAEMON_OPTS", Debian.FORKY: "-n $DAEMON_OPTS"}
 # Packages' maintainer scripts consult this before they start, stop or restart a service.
 POLICY_SCRIPT = "/usr/sbin/policy-rc.d"
@@ -53,7 +54,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # These units have no `Unit` part, because they belong to the system. We manage only their configuration.
         File(JOURNAL_CONFIG, render(__package__, "journald.conf.j2"), unit=JOURNAL_UNIT, effect=Effect.RESTART),
         File(SYSCTL_CONFIG, render(__package__, "sysctl.conf.j2"), unit=SYSCTL_UNIT, effect=Effect.RESTART),
-        # sshd is restarted, because a reload may kill it if it is socket-activated. A restart ends no session.
+        # A reload can kill a socket-activated sshd, so it is restarted instead. Open sessions survive a restart.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
         launcher_file(RESERVE_PROGRAM, "base reserve"),

@@ -1,21 +1,34 @@
-"""Interpret the load of a host for `holdfast diagnose`: which resource is short, and who uses it."""
+"""Interpret the load of a host for `holdfast diagnose`: which resource is scarce, and who uses it."""
 
 from collections.abc import Iterator
 from functools import partial
+from typing import NamedTuple
 
 from holdfast.model.component import Context
 from holdfast.model.inspection import Inspection, Observation, Stage, Strength, Suspect
 from holdfast.model.probes import Answer, Call
 
-# The percentage of time in which processes wait for a resource (pressure stall information), from which that is
-# unusual, and from which the resource is saturated.
+# Two thresholds for the percentage of time in which processes wait for a resource (pressure stall information).
+# At the first the wait is unusual, and at the second the resource is saturated.
 PRESSURE_PERCENT = {"cpu": (40, 60), "memory": (10, 25), "io": (30, 60)}
-# On a nearly full disk, uploads are refused and large sorts are ended.
+# On a nearly full disk, uploads are refused and database queries with large sorts are aborted.
 FULL_DISK_MB, NEARLY_FULL_DISK_MB = 16, 1000
 # Every commit waits for a round trip. Between the zones of one region, that takes a few milliseconds.
 SLOW_ROUND_TRIP_MS = 40
 # The share of lost packets from which TCP connections stall noticeably.
 HIGH_LOSS_SHARE = 0.1
+# A program is named as the cause of pressure only if it uses at least this much, in processors, MB or MB/s.
+MIN_CULPRIT_AMOUNT = 0.2
+
+
+class _Resource(NamedTuple):
+    """A resource, and the program that uses the most of it. ``usage_text`` says how much."""
+
+    name: str
+    top_consumer: Answer
+    usage_text: str
+    is_usage_large: bool
+    ps_sort_key: str
 
 
 def inspections(context: Context) -> tuple[Inspection, ...]:
@@ -33,7 +46,7 @@ def log_files(_context: Context) -> tuple[str, ...]:
 def read_host_load(answer: Answer, host: str) -> Observation:
     """Read the measurements of `service/inspection.py`."""
     pressure = answer["pressure"]
-    figure = f"wait cpu {pressure['cpu']}% mem {pressure['memory']}% io {pressure['io']}%"
+    summary = f"wait cpu {pressure['cpu']}% mem {pressure['memory']}% io {pressure['io']}%"
     suspects = (
         *_find_full_disks(answer, host),
         *_find_pressure(answer, host),
@@ -41,7 +54,7 @@ def read_host_load(answer: Answer, host: str) -> Observation:
         *_find_stuck_processes(answer, host),
         *_find_network_limits(answer, host),
     )
-    return Observation((figure,), suspects)
+    return Observation((summary,), suspects)
 
 
 def _find_full_disks(answer: Answer, host: str) -> Iterator[Suspect]:
@@ -65,24 +78,26 @@ def _find_full_disks(answer: Answer, host: str) -> Iterator[Suspect]:
 
 def _find_pressure(answer: Answer, host: str) -> Iterator[Suspect]:
     cpu, memory, disk = (answer["top"][key] for key in ("cpu", "memory_mb", "disk_mb_per_s"))
-    memory_use = f"holds {memory['amount']:.0f} of {answer['memory_mb']} MB"
-    # For each resource: its name, its top user and that one's use, whether that use is large, and the sort key of ps.
+    memory_usage = f"holds {memory['amount']:.0f} of {answer['memory_mb']} MB"
     resources = {
-        "cpu": ("a processor", cpu, f"uses {cpu['amount']:.1f} processors", cpu["amount"] >= 0.5, "pcpu"),
-        "memory": ("memory", memory, memory_use, memory["amount"] >= answer["memory_mb"] / 4, "rss"),
-        "io": ("the disk", disk, f"moves {disk['amount']:.0f} MB/s", disk["amount"] >= 5, "wbytes"),
+        "cpu": _Resource("a processor", cpu, f"uses {cpu['amount']:.1f} processors", cpu["amount"] >= 0.5, "pcpu"),
+        "memory": _Resource("memory", memory, memory_usage, memory["amount"] >= answer["memory_mb"] / 4, "rss"),
+        "io": _Resource("the disk", disk, f"moves {disk['amount']:.0f} MB/s", disk["amount"] >= 5, "wbytes"),
     }
-    for resource, (name, user, use, is_large, sort_key) in resources.items():
-        percent, (unusual_percent, saturated_percent) = answer["pressure"][resource], PRESSURE_PERCENT[resource]
-        summary = f"processes on {host} wait for {name} {percent} % of the time"
-        if resource == "memory" and answer["available_mb"] < answer["memory_mb"] / 25:
+    for key, resource in resources.items():
+        percent = answer["pressure"][key]
+        unusual_percent, saturated_percent = PRESSURE_PERCENT[key]
+        summary = f"processes on {host} wait for {resource.name} {percent} % of the time"
+        if key == "memory" and answer["available_mb"] < answer["memory_mb"] / 25:
             summary, percent = f"{host} has only {answer['available_mb']} MB of memory left", saturated_percent
-        # Waiting for a processor is common, and without a large user there is nothing to act on.
-        if percent >= unusual_percent and (resource != "cpu" or user["amount"] >= 0.2):
-            is_saturated = percent >= saturated_percent and (is_large or resource != "cpu")
-            culprit = f"; {_name_process(user)} {use}" if user["amount"] >= 0.2 else ""
-            command = f"holdfast host exec {host} -- ps -eo pid,unit,pcpu,rss,comm --sort=-{sort_key}"
-            yield Suspect(Strength.SATURATED if is_saturated else Strength.WEAK, summary + culprit, (), command)
+        has_culprit = resource.top_consumer["amount"] >= MIN_CULPRIT_AMOUNT
+        # Waiting for a processor is common, so it is reported only if one program can be blamed.
+        if percent >= unusual_percent and (key != "cpu" or has_culprit):
+            is_saturated = percent >= saturated_percent and (key != "cpu" or resource.is_usage_large)
+            if has_culprit:
+                summary += f"; {_name_process(resource.top_consumer)} {resource.usage_text}"
+            command = f"holdfast host exec {host} -- ps -eo pid,unit,pcpu,rss,comm --sort=-{resource.ps_sort_key}"
+            yield Suspect(Strength.SATURATED if is_saturated else Strength.WEAK, summary, next_command=command)
 
 
 def _find_unit_limits(answer: Answer, host: str) -> Iterator[Suspect]:
@@ -94,7 +109,7 @@ def _find_unit_limits(answer: Answer, host: str) -> Iterator[Suspect]:
         if unit["max_memory_mb"] and (unit["memory_mb"] >= 0.9 * unit["max_memory_mb"] or unit["high_events"]):
             summary = f"{subject} is at its memory limit of {unit['max_memory_mb']} MB"
             yield Suspect(Strength.SATURATED, summary, next_command=command)
-        # A period is 100 ms, so this is half of the sample.
+        # A scheduler period lasts 100 ms, so three periods are half of the 0.6 s for which the host was observed.
         if unit["throttled_periods"] >= 3:
             summary = f"{subject} is throttled by its processor quota (CPUQuota)"
             yield Suspect(Strength.SATURATED, summary, next_command=command)
@@ -102,19 +117,17 @@ def _find_unit_limits(answer: Answer, host: str) -> Iterator[Suspect]:
 
 def _find_stuck_processes(answer: Answer, host: str) -> Iterator[Suspect]:
     for process in answer["suspended"]:
-        # A process of a login session has probably been suspended by its user.
+        # Report only services. A process of a login session was probably suspended on purpose.
         if process["unit"].endswith(".service"):
             command = f"holdfast host exec {host} -- systemctl kill --signal=CONT {process['unit']}"
-            yield Suspect(
-                Strength.DECISIVE, f"{_name_process(process)} on {host} is suspended (SIGSTOP)", (), command
-            )
+            summary = f"{_name_process(process)} on {host} is suspended (SIGSTOP)"
+            yield Suspect(Strength.DECISIVE, summary, next_command=command)
     for process in answer["open_files"]:
         summary = (
             f"{_name_process(process)} on {host} has {process['count']} open files; its limit is {process['limit']}"
         )
-        yield Suspect(
-            Strength.SATURATED, summary, (), f"holdfast host exec {host} -- systemctl cat {process['unit']}"
-        )
+        command = f"holdfast host exec {host} -- systemctl cat {process['unit']}"
+        yield Suspect(Strength.SATURATED, summary, next_command=command)
 
 
 def _find_network_limits(answer: Answer, host: str) -> Iterator[Suspect]:
@@ -125,10 +138,10 @@ def _find_network_limits(answer: Answer, host: str) -> Iterator[Suspect]:
     command = f"holdfast host exec {host} -- tc -s qdisc"
     if slow := {peer: time_ms for peer, time_ms in answer["round_trips_ms"].items() if time_ms >= SLOW_ROUND_TRIP_MS}:
         times = ", ".join(f"{time_ms} ms to {peer}" for peer, time_ms in sorted(slow.items()))
-        # A host that is slow to all others is the more likely place of the delay.
+        # If the round trips to all peers are slow, the cause is probably on this host.
         strength = Strength.SATURATED if len(slow) == len(answer["round_trips_ms"]) else Strength.WEAK
         yield Suspect(strength, f"round trips over the network from {host} take {times}", next_command=command)
-    # A peer that answers nothing is down, or ignores pings.
+    # A loss of 100 % is not reported: that peer is down, or ignores pings.
     if lossy := {peer: share for peer, share in answer["loss_shares"].items() if HIGH_LOSS_SHARE <= share < 1}:
         shares = ", ".join(f"{share * 100:.0f} % to {peer}" for peer, share in sorted(lossy.items()))
         strength = Strength.DECISIVE if len(lossy) == len(answer["loss_shares"]) else Strength.WEAK

@@ -60,12 +60,14 @@ def read_host(facts: Answer) -> Reading:
 
 
 def _warn_of_time_left(facts: Answer) -> Iterator[CodedWarning]:
-    """Warn of the end of Debian's support, which is the only limit without a share, and of disks that fill up."""
+    """Warn if Debian's support ends soon, or if a disk is forecast to fill up soon."""
     for limit in read_limits(facts):
-        code, days = (
-            (Code.LIMIT_NEAR, SUPPORT_WARN_DAYS) if limit.share is None else (Code.DISK_NEARLY_FULL, NEAR_DAYS)
-        )
-        if limit.days_left is not None and limit.days_left <= days:
+        # A disk has a used share. The end of support is only a date.
+        if limit.share is None:
+            code, warn_days = Code.LIMIT_NEAR, SUPPORT_WARN_DAYS
+        else:
+            code, warn_days = Code.DISK_NEARLY_FULL, NEAR_DAYS
+        if limit.days_left is not None and limit.days_left <= warn_days:
             yield code, limit.describe()
 
 

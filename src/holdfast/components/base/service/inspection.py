@@ -17,7 +17,7 @@ from holdfast.host import load, memory
 Data = dict[str, Any]
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 _LOCAL_FILE_SYSTEMS = ("ext4", "xfs", "btrfs", "zfs", "tmpfs", "overlay")
-# A query for the name servers of the root zone (RFC 1035), which every resolver has at hand.
+# A query for the name servers of the root zone (RFC 1035), which every resolver has cached.
 _DNS_QUERY = bytes.fromhex("4846 0100 0001 0000 0000 0000 00 0002 0001")
 _DNS_TIMEOUT_S = 0.8
 _ECHO_COUNT, _ECHO_INTERVAL_S, _ECHO_TIMEOUT_S = 40, 0.01, 0.3
@@ -25,9 +25,9 @@ _ECHO_REQUEST, _ECHO_REPLY = 8, 0
 
 
 def collect(peers: Mapping[str, str]) -> Data:
-    """Return the measurements that `read_host_load` in `inspection.py` interprets.
+    """Return the measurements that `read_host_load` in `../inspection.py` interprets.
 
-    ``peers`` has the names of the site's other hosts by their address.
+    ``peers`` maps the address of every other host at this site to its name.
     """
     segments_before = _read_segment_counts()
     before = _read_unit_counters()
@@ -95,7 +95,7 @@ def _read_unit_counters() -> dict[str, Data]:
             units[folder.name] = {
                 "tasks": _parse_number(_read(folder / "pids.current")),
                 "max_tasks": _parse_number(_read(folder / "pids.max")),
-                # The page cache is left out: it fills any limit, and gives way.
+                # The page cache is left out: it grows up to any limit, but the kernel reclaims it when needed.
                 "memory_mb": _parse_number(_read(folder / "memory.stat"), "anon ") // 2**20,
                 "max_memory_mb": min(filter(None, memory_limits), default=0) // 2**20,
                 "high_events": _parse_number(_read(folder / "memory.events"), "high "),
@@ -126,8 +126,9 @@ def _read_disks() -> Iterator[Data]:
                 disk, device = os.statvfs(mount), Path(mount).stat().st_dev
                 if disk.f_blocks and device not in devices:
                     devices.add(device)
-                    sizes = {"free_mb": disk.f_bavail, "size_mb": disk.f_blocks}
-                    yield {key: blocks * disk.f_frsize / 2**20 for key, blocks in sizes.items()} | {
+                    yield {
+                        "free_mb": disk.f_bavail * disk.f_frsize / 2**20,
+                        "size_mb": disk.f_blocks * disk.f_frsize / 2**20,
                         "mount": mount,
                         "has_inodes": not disk.f_files or disk.f_favail > 10,
                     }
@@ -145,13 +146,14 @@ def measure_loss(address: str) -> float:
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as echo_socket:
         echo_socket.connect((address, 0))
         for sequence in range(_ECHO_COUNT):
-            # The checksum (RFC 792) is the complement of the sum of the other words, which is too small to carry.
+            # The checksum (RFC 792) is the complement of the sum of the other 16-bit words. This sum cannot overflow.
             checksum = ~((_ECHO_REQUEST << 8) + identifier + sequence) & 0xFFFF
             echo_socket.send(struct.pack("!BBHHH", _ECHO_REQUEST, 0, checksum, identifier, sequence))
             time.sleep(_ECHO_INTERVAL_S)
         echo_socket.settimeout(_ECHO_TIMEOUT_S)
-        # The socket also gets the peer's own requests, so the number of packets read is limited.
+        # A raw socket also receives the peer's own echo requests, so limit the number of packets to read.
         for _ in range(4 * _ECHO_COUNT):
+            # The ICMP header is the last 8 bytes, because the requests have no payload.
             message = echo_socket.recv(1500)[-8:]
             if message[0] == _ECHO_REPLY and int.from_bytes(message[4:6]) == identifier:
                 answered.add(message)

@@ -1,8 +1,8 @@
 """base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
 LIST is a file of public keys. `settle` copies it to the authorized_keys of USER, and `check` tests whether the two
-agree. The design does not manage authorized_keys directly. If it did, removing `ssh.operators` from the cluster file
-would delete authorized_keys, and nobody could log in.
+agree. authorized_keys is not an ordinary managed file, because an apply deletes managed files that are no longer
+needed. Removing `ssh.operators` from the cluster file would then lock everybody out.
 """
 
 import os
@@ -63,7 +63,8 @@ def main(verb: str, user_name: str, list_file: str) -> None:
     ssh_dir = Path(user.pw_dir, ".ssh").resolve()
     if unlisted_keys := find_unlisted_keys(ssh_dir, allowed_keys):
         # The last word of a key's line usually names its owner. It is untrusted, so it is shortened and escaped.
-        print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
+        owners = [ascii(line.split()[-1][-40:]) for line in unlisted_keys]
+        print(f"removes the keys of {', '.join(owners)}")
     if verb == "settle":
         authorize_only(ssh_dir, allowed_keys)
     sys.exit(0 if has_only_allowed_keys(ssh_dir, allowed_keys) else 1)

@@ -35,11 +35,12 @@ def collect(installed_file: str) -> dict[str, str]:
     if state == "starting" and read_unit_states("multi-user.target") == ["active"]:
         state = "running"
     disks = _describe_disks()
+    mount_points = [disk.partition(":")[0] for disk in disks.split()]
     return {
         "system": state,
         "failed": " ".join(failed_units),
         "disk": disks,
-        **limits.track_shares(DISK_HISTORY_FILE, _measure_disks(disk.partition(":")[0] for disk in disks.split())),
+        **limits.track_shares(DISK_HISTORY_FILE, _measure_disks(mount_points)),
         "tracking": read_stdout("chronyc", "-n", "-c", "tracking"),
         **_read_cached_facts(),
         "memory": f"{memory.read_total_mb()} MB",

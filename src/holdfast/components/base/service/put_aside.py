@@ -66,10 +66,11 @@ def main(unit: str, user: str, path: str, pattern: str, test_program: str, *fall
         return
     drop_privileges(user, quarantine_folder)
     entries = sorted(child.name for child in folder.iterdir())
-    damaged_names = find_mentioned(lines, entries) or [
-        name for name in entries if test_program and fails_test(test_program, folder / name)
-    ]
-    damaged_names = damaged_names or [name for name in fallback_names if name in entries]
+    damaged_names = find_mentioned(lines, entries)
+    if not damaged_names and test_program:
+        damaged_names = [name for name in entries if fails_test(test_program, folder / name)]
+    if not damaged_names:
+        damaged_names = [name for name in fallback_names if name in entries]
     if not damaged_names:
         return
     destination = quarantine.add_entry(quarantine_folder)

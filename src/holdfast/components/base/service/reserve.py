@@ -18,7 +18,7 @@ from holdfast.host import commands
 from holdfast.host.mounts import DISK_FILE_SYSTEMS, parse_file_systems
 
 MOUNTS = Path("/proc/self/mounts")
-# This reserve is on the same disk as Holdfast's ledger of installed files, which every apply has to write.
+# This reserve is on the same disk as Holdfast's list of installed files, which every apply has to write.
 MAIN_RESERVE = Path("/var/lib/holdfast/reserve")
 DATA_PREFIX = "/var/lib/"
 # Podman's mounts below this folder get no reserve. They are temporary, and are not disks of their own.
@@ -52,7 +52,7 @@ def reserve_size_mib(total_mib: int) -> int:
 
 
 def due_action(total_mib: int, free_mib: int, has_reserve: bool) -> str:
-    """Return what to do with a disk's reserve: ``release`` it, ``make`` it, or "" for nothing."""
+    """Return the action for a disk's reserve file: "release" to delete it, "make" to create it, or "" for none."""
     size_mib = reserve_size_mib(total_mib)
     if has_reserve:
         return "release" if free_mib < size_mib // FULL_DIVISOR else ""
@@ -86,7 +86,7 @@ def deleted_files(folder: Path, skipped_folders: Sequence[str], min_mib: int) ->
                 file_stat, name = Path(link).stat(), str(path).removesuffix(DELETED_SUFFIX)
                 description = f"{name}, deleted but held open by process {link.split('/')[2]}"
                 by_inode.setdefault(file_stat.st_ino, (file_stat.st_blocks * 512 // MIB, description))
-    return [entry for entry in by_inode.values() if entry[0] >= min_mib]
+    return [(size_mib, description) for size_mib, description in by_inode.values() if size_mib >= min_mib]
 
 
 def describe_usage(folder: Path, total_mib: int) -> str:
@@ -99,12 +99,13 @@ def describe_usage(folder: Path, total_mib: int) -> str:
     options = ("-am", f"--threshold={min_mib}M", *(f"--exclude={path}" for path in skipped_folders))
     # Use timeout(1), which preserves the output that du has printed so far.
     result = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", "du", *options, str(folder)], 2 * DU_TIMEOUT_S)
-    sizes = [
-        (int(size_mib), path) for size_mib, _, path in (line.partition("\t") for line in result.stdout.splitlines())
-    ]
+    rows = (line.partition("\t") for line in result.stdout.splitlines())
+    sizes = [(int(size_mib), path) for size_mib, _, path in rows]
     sizes += deleted_files(folder, skipped_folders, min_mib)
     summary = ", ".join(f"{path} ({size_mib} MB)" for size_mib, path in largest_leaves(sizes) if path != str(folder))
-    return summary or ("" if result.timed_out else "many small files")
+    if summary or result.timed_out:
+        return summary
+    return "many small files"
 
 
 def measure_disk(path: Path) -> tuple[Path, int, int]:
@@ -150,7 +151,7 @@ def adjust_reserves(paths: Sequence[Path]) -> None:
             case "release":
                 path.unlink()
             case "make":
-                # An engine may own the folder: mode "x" never opens an existing file, and follows no link.
+                # An engine's user may have planted a symlink here. Mode "x" neither follows it nor overwrites a file.
                 with path.open("xb") as file:
                     os.posix_fallocate(file.fileno(), 0, reserve_size_mib(total_mib) * MIB)
 
