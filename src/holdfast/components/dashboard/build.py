@@ -85,7 +85,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(SESSION_KEY_SECRET, length=48),
         *(Secret(password_secret_name(user), length=24) for user in page.users),
         _private_file("settings.json", _settings_json(context, page)),
-        # These files hold no secrets. They are private only so that plans do not show their long diffs.
+        # These two files hold no secrets. They are private only so that `holdfast plan` omits their long diffs.
         _private_file("topology.svg", value_mark(PICTURE)),
         _private_file("runbook.html", value_mark(RUNBOOK)),
         code_digest_file(SOCKET, "dashboard"),
@@ -122,7 +122,8 @@ def _settings_json(context: Context, page: Page) -> str:
         return [f"{binding.host.name}:{binding.offer.port}" for binding in bindings]
 
     # All members that offer metrics on the same port have the same charts and limits, so keep one for each port.
-    metrics = {binding.offer.port: binding.offer.terms for binding in context.bindings_of(MetricsTerms)}.values()
+    terms_by_port = {binding.offer.port: binding.offer.terms for binding in context.bindings_of(MetricsTerms)}
+    metrics = terms_by_port.values()
     log_stores = context.bindings_of(LogStoreTerms)
     settings = {
         "cluster": context.spec.name,

@@ -34,8 +34,8 @@ def members(sources: Sources, _parameters: QueryParameters) -> JsonObject:
     """Return the state of every host and member, as `holdfast status` does."""
     by_member: dict[tuple[str, str], JsonObject] = {}
     for labels, number in sources.samples("holdfast_member_state"):
-        key = labels["member"], labels["host"]
-        by_member[key] = {"member": key[0], "host": key[1], "state": STATES[int(number)]}
+        member_name, host = labels["member"], labels["host"]
+        by_member[member_name, host] = {"member": member_name, "host": host, "state": STATES[int(number)]}
     for name in ("role", "reason", "warning"):
         for labels, _ in sources.samples(f"holdfast_member_{name}"):
             if member := by_member.get((labels["member"], labels["host"])):
@@ -53,22 +53,24 @@ def members(sources: Sources, _parameters: QueryParameters) -> JsonObject:
 
 
 def requests(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
-    """Return the symptoms of each application as `holdfast status` does, from the last hour of the edge's log."""
+    """Return whether each application's requests fail or are slow, judged from the last hour of the edge's log."""
     now_s = time.time() - LOG_DELAY_S
+    # Request counts by application and age bucket. `AGES_S` has the boundaries of the buckets.
     counts: dict[str, dict[str, Counter[str]]] = {}
     groups = f"http.application, http.status, http.seconds:{SLUGGISH_S:g}"
-    # The old buckets are wide, so coarser steps do for them.
+    # Buckets get wider with age, so older requests can be counted in larger time steps.
     for period, step_s in (("_time:6m", 2), ("_time:54m offset 6m", 60)):
         query = (
             f"{period} file:=http http.application:* -http.mode:* | stats by (_time:{step_s}s, {groups}) count() n"
         )
         for row in sources.log_lines(query, MAX_REQUEST_GROUPS):
-            index = bisect(AGES_S, now_s - parse_timestamp(row["_time"]) - step_s / 2) - 1
-            if index >= 0:
+            age_s = now_s - parse_timestamp(row["_time"]) - step_s / 2
+            bucket_index = bisect(AGES_S, age_s) - 1
+            if bucket_index >= 0:
                 status, count = int(row["http.status"]), int(row["n"])
                 outcomes = [outcome.name for outcome in classify_request(status, float(row["http.seconds"]))]
                 keys = ("requests", *outcomes, *(f"{outcome}.status {status}" for outcome in outcomes))
-                bucket = counts.setdefault(row["http.application"], {}).setdefault(str(index), Counter())
+                bucket = counts.setdefault(row["http.application"], {}).setdefault(str(bucket_index), Counter())
                 bucket.update(dict.fromkeys(keys, count))
     return [
         assess_traffic(name, now_s, merge_buckets([buckets])).as_json() for name, buckets in sorted(counts.items())

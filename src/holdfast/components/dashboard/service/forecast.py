@@ -36,12 +36,13 @@ def forecast_exhaustion(points: Sequence[tuple[float, float]]) -> Forecast | Non
     squared_error = sum(
         (share - used_share - slope * time_s) ** 2 for time_s, share in zip(times_s, shares, strict=True)
     )
-    slope_margin = STANDARD_ERRORS * (squared_error / (len(points) - 2) / (len(points) * pvariance(times_s))) ** 0.5
+    squared_distances = len(points) * pvariance(times_s)
+    slope_margin = STANDARD_ERRORS * (squared_error / (len(points) - 2) / squared_distances) ** 0.5
     free_share = 1.0 - used_share
     if slope <= slope_margin or free_share / slope > HORIZON_DAYS * DAY_S:
         return None
     return Forecast(
-        free_share / slope / DAY_S,
-        free_share / (slope + slope_margin) / DAY_S,
-        free_share / (slope - slope_margin) / DAY_S,
+        days=free_share / slope / DAY_S,
+        earliest_days=free_share / (slope + slope_margin) / DAY_S,
+        latest_days=free_share / (slope - slope_margin) / DAY_S,
     )

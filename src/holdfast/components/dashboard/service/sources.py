@@ -71,7 +71,8 @@ class Sources:
         body = urlencode({"query": query, "limit": limit})
         text = self._request(logs["servers"], "POST", "/select/logsql/query", body, headers)
         # splitlines() would also split at other characters, which a log message may contain.
-        return sorted(map(json.loads, filter(None, text.split("\n"))), key=lambda entry: str(entry["_time"]))
+        entries = [json.loads(line) for line in text.split("\n") if line]
+        return sorted(entries, key=lambda entry: str(entry["_time"]))
 
     def _query_metrics(self, endpoint: str, **params: object) -> list[Any]:
         # The setting "figures" lists the servers that store metrics.

@@ -158,9 +158,10 @@ class ConsoleHandler(BaseHTTPRequestHandler):
 
     def _send_login_form(self, show_error: bool) -> None:
         text = (STATIC_DIR / "login.html").read_bytes()
-        self._send(
-            HTTPStatus.OK, text.replace(b" hidden>", b">") if show_error else text, {"Content-Type": "text/html"}
-        )
+        if show_error:
+            # The form always contains the error message, in a hidden element.
+            text = text.replace(b" hidden>", b">")
+        self._send(HTTPStatus.OK, text, {"Content-Type": "text/html"})
 
     def _send_file(self, path: Path, content_type: str) -> None:
         self._send(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
