@@ -57,8 +57,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = EdgeOptions.of(context.layer)
     text = escape_marks(json.dumps(make_settings(context), indent=1) + "\n")
-    # The generation (see `AcmeSettings`) comes from the vault, so the design holds a placeholder for it. The
-    # placeholder is inserted last, because `escape_marks` would turn it into literal text.
+    # The value of "generation" (see `AcmeSettings`) is stored in the vault, so the text gets a placeholder that an
+    # apply fills in. The placeholder is inserted last, because `escape_marks` would turn it into literal text.
     text = text.replace('"generation": ""', f'"generation": "{value_mark(GENERATION)}"')
     exists_check = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
@@ -79,7 +79,8 @@ def make_settings(context: Context) -> dict[str, object]:
     """Return the JSON form of `AcmeSettings`, which the program in `service/` reads."""
     spec, options = context.spec, EdgeOptions.of(context.layer)
     edge, dns = context.bindings_of(EdgeTerms)[0].offer.terms, options.acme_dns
-    hosts = (*context.peers, *map(spec.host, spec.other_site.hosts_of("edge") if spec.other_site else ()))
+    other_site_hosts = spec.other_site.hosts_of("edge") if spec.other_site else ()
+    hosts = (*context.peers, *map(spec.host, other_site_hosts))
     return {
         "host": context.host.name,
         "peers": {host.name: host.address for host in hosts if host != context.host},
@@ -97,7 +98,7 @@ def make_settings(context: Context) -> dict[str, object]:
             "own_certificate": edge.certificate,
             "own_key": edge.key,
         },
-        "dns": dns and {"server": dns.server or "", "command": dns.command or "", "key": DNS_KEY},
+        "dns": {"server": dns.server or "", "command": dns.command or "", "key": DNS_KEY} if dns else None,
     }
 
 

@@ -20,7 +20,8 @@ from . import dns01, exchange, renewal, store
 from .certificates import Bundle
 from .settings import AcmeSettings
 
-# The old cluster's hosts have the key of an adopted certificate. As it is of another generation, it gets replaced.
+# The old cluster's hosts still know the key of an adopted certificate, so it should be replaced soon. This value
+# ensures that: it never equals `AcmeSettings.generation`, and a certificate with a different value is renewed.
 ADOPTED_GENERATION = "adopted"
 
 

@@ -55,7 +55,8 @@ def _remove_damaged_files(settings: AcmeSettings) -> None:
         result = commands.run(("openssl", "pkey", "-noout", "-in", key), TIMEOUT_S)
         if not result.ok and not result.timed_out:
             files.remove(key.parent)
-    if not ((bundle := read_last_ordered(settings)) and parse_bundle(bundle)):
+    bundle = read_last_ordered(settings)
+    if not bundle or not parse_bundle(bundle):
         files.remove(_certificate_folder(settings))
 
 

@@ -60,8 +60,10 @@ def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
 
 def _run_openssl(pem: str, *args: str) -> str:
     result = commands.run(("openssl", *args), TIMEOUT_S, stdin_data=pem)
-    # A timeout raises an error. If it looked like a damaged certificate, a new one would be ordered without need.
-    return result.stdout_or_raise() if result.ok or result.timed_out else ""
+    # A timeout must raise an error. If it were taken for a damaged certificate, a new one would be ordered.
+    if result.ok or result.timed_out:
+        return result.stdout_or_raise()
+    return ""
 
 
 def choose_best_certificate(

@@ -70,7 +70,9 @@ def _resolve_cname(dns: DnsSettings, name: str) -> str:
     The configured DNS server is asked first. If it returns no CNAME, the system's resolver is asked too, because the
     configured server may serve only the zone that the CNAME points to.
     """
-    targets = (_dig((dns.server,), name, "CNAME") if dns.server else None) or _dig((), name, "CNAME")
+    targets = _dig((dns.server,), name, "CNAME") if dns.server else None
+    if not targets:
+        targets = _dig((), name, "CNAME")
     return targets[0].lower().removesuffix(".") if targets and _NAME.fullmatch(targets[0]) else ""
 
 
@@ -107,7 +109,8 @@ def _find_name_servers(dns: DnsSettings, name: str) -> tuple[str, ...]:
     The hook polls these servers for a new record. It does not poll a resolver, because that would cache the answer
     that the record does not exist.
     """
-    labels, primary = name.split("."), ((dns.server,) if dns.server else ())
+    labels = name.split(".")
+    primary = (dns.server,) if dns.server else ()
     for zone in (".".join(labels[first:]) for first in range(len(labels) - 1)):
         if zone_servers := _dig(primary, zone, "NS"):
             return (*primary, *zone_servers)
@@ -121,7 +124,10 @@ def _is_served(record: TxtRecord, servers: Iterable[str]) -> bool:
 
 
 def _dig(servers: Iterable[str], name: str, record_type: str) -> list[str] | None:
-    """Return the records with exactly this name and type, from a server or the resolver; None if dig fails."""
+    """Return the values of the records with exactly this name and type, or None if dig fails.
+
+    If ``servers`` is empty, the system's resolver is asked.
+    """
     options = ("+noall", "+answer", "+time=3", "+tries=1", *(f"@{server}" for server in servers))
     result = commands.run(("dig", *options, f"{name}.", record_type), TIMEOUT_S)
     if not result.ok:

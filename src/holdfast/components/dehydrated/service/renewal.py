@@ -44,7 +44,7 @@ def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
 
 
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
-    """Return whether to renew. A host that reaches fewer than half of the edge hosts waits until that is urgent."""
+    """Return whether to renew. A host that reaches fewer than half of the edge hosts renews only when urgent."""
     if not peer_survey.certificate:
         return True
     is_in_minority = 2 * len(peer_survey.unreachable_peers) > host_count
@@ -81,6 +81,7 @@ def _take_turn(settings: AcmeSettings) -> str | None:
                 break
             case Turn.ORDER:
                 refusal = _order_with_fallback(settings, orders)
+                # This installs the new certificate, and sends it to the peers.
                 exchange.survey_peers(settings)
                 if refusal:
                     return f"the certificate was refused for {', '.join(selection.new_names)}: {refusal}"
@@ -106,7 +107,7 @@ def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> s
     try:
         authority.order_certificate(settings, orders[0])
     except HostError as error:
-        if not orders[1:]:
+        if len(orders) == 1:
             raise
         authority.order_certificate(settings, orders[1])
         return str(error)
@@ -115,6 +116,6 @@ def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> s
 
 def _describe_missing_names(selection: NameSelection) -> str:
     unresolved_names = ", ".join(selection.unresolved_names)
-    if not selection.retained_names + selection.new_names:
+    if not selection.retained_names and not selection.new_names:
         return f"none of the domains resolves: {unresolved_names}"
     return f"cannot resolve {unresolved_names}: the certificate covers the other domains" if unresolved_names else ""

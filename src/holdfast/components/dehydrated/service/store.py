@@ -10,7 +10,7 @@ from . import authority
 from .certificates import Bundle, IssuedCertificate, choose_best_certificate, parse_bundle
 from .settings import AcmeSettings, EdgeSettings
 
-LOCK, TIMEOUT_S = "store.lock", 120.0
+LOCK_FILE, TIMEOUT_S = "store.lock", 120.0
 
 
 def find_best_certificate(
@@ -21,7 +21,7 @@ def find_best_certificate(
     The last ordered certificate counts even if the power failed before it was installed.
     """
     bundles = {_read_installed(settings), authority.read_last_ordered(settings), *peer_bundles}
-    certificates = filter(None, map(parse_bundle, filter(None, bundles)))
+    certificates = (certificate for bundle in bundles if bundle and (certificate := parse_bundle(bundle)))
     return choose_best_certificate(certificates, settings.authority, settings.names, time.time(), settings.generation)
 
 
@@ -29,7 +29,7 @@ def install_best_certificate(
     settings: AcmeSettings, peer_bundles: Iterable[Bundle | None] = ()
 ) -> IssuedCertificate | None:
     """Install the best available certificate for the edge, and return it. Raises HostError."""
-    with locks.hold_lock(settings.state_dir / LOCK, TIMEOUT_S):
+    with locks.hold_lock(settings.state_dir / LOCK_FILE, TIMEOUT_S):
         certificate = find_best_certificate(settings, peer_bundles)
         installed_bundle = _read_installed(settings) if _combined_pem(settings.edge).exists() else None
         if certificate and certificate.bundle != installed_bundle:
@@ -44,7 +44,7 @@ def install_best_certificate(
 def link_internal_certificate(settings: AcmeSettings) -> None:
     """Serve the certificate from the cluster's own CA until there is a public one."""
     edge = settings.edge
-    with locks.hold_lock(settings.state_dir / LOCK, TIMEOUT_S):
+    with locks.hold_lock(settings.state_dir / LOCK_FILE, TIMEOUT_S):
         for path, internal_path in ((edge.key, edge.internal_key), (edge.certificate, edge.internal_certificate)):
             if not path.exists():
                 files.link(path, str(internal_path))
