@@ -13,7 +13,7 @@ from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
-PORT, PURPOSE = 2378, LockTerms.kind
+PORT, CERTIFICATE_PURPOSE = 2378, LockTerms.kind
 UNIT, FOLDER = "etcd-locks.service", "/etc/etcd/locks"
 PROGRAM = f"{LIBRARY}/etcd-locks"
 
@@ -29,7 +29,7 @@ def broker_parts(context: Context, etcd_endpoint: str, etcd_tls_folder: str) -> 
     ``etcd_endpoint`` is the address of the local etcd member, and ``etcd_tls_folder`` holds the certificates for
     connecting to it.
     """
-    spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
+    spec, certificate_secret = context.spec, f"pki/{CERTIFICATE_PURPOSE}/{context.host.name}"
     if not client_layers(spec):
         return
     settings = {
@@ -43,7 +43,7 @@ def broker_parts(context: Context, etcd_endpoint: str, etcd_tls_folder: str) -> 
     yield code_digest_file(UNIT, "etcd locks")
     yield Directory(FOLDER)
     # The broker picks up changes to these files without a restart.
-    yield File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt"))
+    yield File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{CERTIFICATE_PURPOSE}.crt"))
     yield File(f"{FOLDER}/host.crt", value_mark(f"{certificate_secret}.crt"))
     yield File.private(f"{FOLDER}/host.key", value_mark(f"{certificate_secret}.key"), "etcd")
     yield File(f"{FOLDER}/settings.json", json.dumps(settings, indent=1) + "\n")
@@ -54,8 +54,8 @@ def broker_parts(context: Context, etcd_endpoint: str, etcd_tls_folder: str) -> 
 
 def _build_grant(spec: Spec, layer: Layer) -> dict[str, object]:
     """Return the key prefix of an application's lock, and the hosts that may use the lock, by address."""
-    # The prefix must not change. In older versions of Holdfast, applications take their lock directly in etcd, under
-    # this prefix. With another prefix, an old and an upgraded host could each hold a lock, and both run the workers.
+    # The prefix must not change: older versions of Holdfast take the lock directly in etcd, under this prefix. With
+    # another prefix, an old and an upgraded host could each hold a lock, and both would run the workers.
     name = "app" if layer.name == "app" else f"app-{layer.name}"
     hosts = {spec.host(host).address: host for host in sorted(layer.hosts)}
     return {"prefix": f"/holdfast-single/{spec.name}/{name}", "hosts": hosts}

@@ -1,4 +1,4 @@
-"""The offers, files and units of an etcd member."""
+"""The files and units of an etcd member, and the services that it offers to other components."""
 
 from holdfast.components.etcd import broker
 from holdfast.components.etcd.readings import QUOTA_BYTES

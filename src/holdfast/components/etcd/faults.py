@@ -1,4 +1,4 @@
-"""Faults specific to etcd: a full or damaged store, an expired certificate, and a moved leadership."""
+"""Faults that drills inject into etcd: a full or damaged store, an expired certificate, and a change of leader."""
 
 import json
 
@@ -130,5 +130,8 @@ def read_damage_evidence(output: Output) -> str:
 
 def _inject_expired_certificate(context: Context) -> Injection:
     # etcd rereads its certificate at every handshake, so no reload is needed.
-    certificate_files = f"{TLS_DIR}/host.crt", f"{TLS_DIR}/host.key"
-    return expire_certificate(context.host.name, *certificate_files, (), f"{context.host.address}:{CLIENT_PORT}")
+    reload_commands = ()
+    address = f"{context.host.address}:{CLIENT_PORT}"
+    return expire_certificate(
+        context.host.name, f"{TLS_DIR}/host.crt", f"{TLS_DIR}/host.key", reload_commands, address
+    )

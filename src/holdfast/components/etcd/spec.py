@@ -20,7 +20,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if len(client_hosts) == 2:
         # A third member breaks ties.
         return spec.spread_over_zones(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
-    # The number of members must be odd, so four hosts get only three members.
+    # Use up to five members. Their number must be odd, so four hosts get only three.
     member_count = _SMALL_CLUSTER_SIZE if len(client_hosts) == 4 else _LARGE_CLUSTER_SIZE
     return _spread_over_zones(spec, client_hosts, member_count)
 
@@ -35,7 +35,7 @@ def _spread_over_zones(spec: Spec, hosts: Iterable[str], count: int) -> tuple[st
     """Return ``count`` hosts, sorted, taking one from every zone before a second from any."""
     zones = group_by_key((spec.host(name).zone, name) for name in hosts)
     # A host's rank is its position within its zone.
-    ranked_hosts = sorted(ranked_host for zone_hosts in zones.values() for ranked_host in enumerate(zone_hosts))
+    ranked_hosts = sorted((rank, name) for zone_hosts in zones.values() for rank, name in enumerate(zone_hosts))
     return tuple(sorted(name for _, name in ranked_hosts[:count]))
 
 

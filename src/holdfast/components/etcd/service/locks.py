@@ -105,7 +105,7 @@ class Lock(NamedTuple):
 
     def write(self, name: str, text: str) -> None:
         """Write a note. Raises RefusedError if the lock has too many notes."""
-        # "0" is the character after "/", so this range covers the whole prefix.
+        # In ASCII, "0" follows "/". So the range from PREFIX/ to PREFIX0 has exactly the keys below PREFIX/.
         key_range = {"key": self._key(""), "range_end": encode_base64(f"{self.prefix}0")}
         response = self.etcd.post("/kv/range", key_range | {"count_only": True, "serializable": True})
         if int(response.get("count", 0)) >= NOTES_MAX:
@@ -127,10 +127,10 @@ class Lock(NamedTuple):
 
 
 class RateLimit:
-    """A token bucket for each host, stored in a file so that a client gains no writes by crashing the broker.
+    """A token bucket for each host, stored in a file so that a client cannot refill it by crashing the broker.
 
-    Starting with empty buckets would also stop such a client. But it would refuse legitimate bursts, such as that of
-    a host that has taken over a lock and writes a note for each of its jobs.
+    The alternative, starting with empty buckets, would refuse legitimate bursts after a restart. For example, a host
+    that has taken over a lock writes a note for each of its jobs.
     """
 
     def __init__(self, file: Path) -> None:

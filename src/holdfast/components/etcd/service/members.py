@@ -34,12 +34,14 @@ def remove(send_request: SendRequest, local_url: str, peer_url: str) -> None:
 def main(verb: str, local_url: str, *urls: str) -> None:
     """Retry the change with each URL in turn until it succeeds or times out."""
     send_request = create_client()
-    change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
+    change_member = {"promote": promote, "remove": remove}[verb]
+    if not urls:
+        return
+    url_cycle = cycle(urls)
     try:
-        if urls:
-            retry_call(
-                lambda: change(send_request, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S
-            )
+        retry_call(
+            lambda: change_member(send_request, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S
+        )
     except REQUEST_ERRORS as error:
         sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
 

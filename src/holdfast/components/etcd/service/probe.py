@@ -6,7 +6,7 @@ from holdfast.host.collectors import Data, request_http
 
 
 def collect(url: str, tls_folder: str) -> Data:
-    """Return the texts of /health, which succeeds only with a quorum, and of the status, which names the leader."""
+    """Return two response bodies: the health check, which needs a quorum, and the status, which names the leader."""
     request = partial(request_http, ca_file=f"{tls_folder}/ca.crt", identity=f"{tls_folder}/host")
     health = request(f"{url}/health")
     status = request(f"{url}/v3/maintenance/status", body="{}")

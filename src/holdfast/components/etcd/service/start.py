@@ -30,7 +30,7 @@ ENVIRONMENT = Path("/run/etcd/environment")
 # How long to retry adding this member. etcd refuses that until all members have been connected for 5 s, and another
 # member may just have joined.
 ADD_TIMEOUT_S = 15.0
-# etcd's fatal messages about damaged data. etcd also panics on a full disk, but recovers once there is free space.
+# etcd's fatal messages about damaged data. A panic caused by a full disk is not damage: see `is_damaged`.
 DAMAGE_PATTERN = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
 )
