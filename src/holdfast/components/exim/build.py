@@ -40,7 +40,8 @@ _render = partial(
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
     """Return the hosts that need a relay: those with a staging copy, or with an application that uses mail.
 
-    An application's mail is either sent or *caught*. Caught mail stays in a queue, where the operator can read it.
+    A staging copy is a test instance of an application. Mail is either sent or *caught*: caught mail stays in a
+    queue, where the operator can read it.
     """
     hosts = {host for layer in spec.layers.values() if mail_mode_of(spec, layer) for host in layer.hosts}
     hosts |= {staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts}
@@ -97,11 +98,12 @@ def _account_parts(service: MailService) -> Iterator[Part]:
 
 def _render_configuration(context: Context) -> str:
     service = context.spec.mail
+    _, service_port = service.endpoint if service else ("", None)
     text = _render(
         "exim4.conf.j2",
         host=context.host,
         service=service,
-        implicit_tls=service and service.endpoint[1] == IMPLICIT_TLS_PORT,
+        implicit_tls=service_port == IMPLICIT_TLS_PORT,
         admit=ADMISSION_SCRIPT,
         folder=FOLDER,
         host_itself=HOST_ITSELF,
@@ -120,11 +122,14 @@ def _render_sender_table(spec: Spec) -> str:
 
 def _render_admission_script(context: Context) -> str:
     """Return the script that identifies the application behind a connection."""
+    # Each application runs as its own system user. Select those that the firewall lets connect to the relay.
     users = (rule.untrusted for rule in context.egress.allowed if MailTerms.kind in rule.untrusted.allowed_kinds)
     modes = {name: mail_mode_of(context.spec, layer) for name, layer in context.spec.layers.items()}
     # A staging copy is not a layer in the cluster file; its mail is caught.
     senders = [(user, modes.get(user.layer, "catch")) for user in users]
+    # `HOST_ITSELF` is the sender name for root's own mail.
     host_itself = HOST_ITSELF if context.spec.mail else ""
+    # While an application is being imported from its old server, its mail is refused until this file exists.
     gates = {name: opened_file(live_import) for name, live_import in sorted(context.spec.live_imports.items())}
     return _render(
         "admit.sh.j2", senders=senders, host_itself=host_itself, gates=gates, max_mails=MAX_MAILS, max_mib=MAX_MIB
