@@ -1,17 +1,18 @@
-"""Find what holds up requests in a database of any engine.
+"""Find the causes of slow or failing requests in a database of any engine, for `holdfast diagnose`.
 
-An engine's script prints one JSON array ``[KIND, {FIELDS}]`` on each line. A statement that fails loses only its own
-lines. These are the kinds, with their fields:
+Each engine has an SQL script that prints one JSON array ``[KIND, {FIELDS}]`` per line. If one of its statements
+fails, only that statement's lines are missing. These are the kinds, with their fields:
 
 - ``server``: the ``connections`` that applications may open, and ``temp_bytes``, the limit for temporary files.
 - ``quota``: a ``user`` and the ``connections`` that this user may open.
 - ``setting``: a ``name`` that was set at run time, its ``value`` (null if it may be secret), and its ``scope``.
-  ``reset`` is the statement that undoes it if it makes applications read-only, and null otherwise.
-- ``sample``: counters of errors, by name. It begins a sample, to which the next two kinds belong.
+  If the setting blocks the writes of applications, ``reset`` is the statement that undoes it; otherwise it is null.
+- ``sample``: counters of errors, by name. This line begins a snapshot of the server's activity, which consists of
+  the ``session`` and ``wait`` lines after it.
 - ``session``: see `Session`.
 - ``wait``: the ids of a ``waiter``, and of the ``holder`` of the lock that it waits for.
 - ``backlog``: the ``transactions`` that this member has yet to apply, while it makes the others pause their writes.
-- ``key``: the ``name`` of a column that a counter fills, the used ``share`` of its range, and the ids ``left``.
+- ``key``: the ``name`` of an auto-increment column, the used ``share`` of its range, and the ids ``left``.
 """
 
 import json
@@ -36,7 +37,7 @@ SLOW_STATEMENT_S, FEW_SESSIONS, MANY_SESSIONS = 2.0, 3, 12
 NOTABLE_STATEMENT_S, LONG_TRANSACTION_S = 0.3, 60.0
 LARGE_TEMP_BYTES = 100 * 2**20
 _NO_CONNECTION_LEFT = re.compile(r"too many (clients|connections)", re.IGNORECASE)
-_SOURCE_NAME = re.compile(r"\b(?:FROM|JOIN)\s+([\w.\"`]+)(?![\w.(\"`])", re.IGNORECASE)
+_TABLE_NAME = re.compile(r"\b(?:FROM|JOIN)\s+([\w.\"`]+)(?![\w.(\"`])", re.IGNORECASE)
 Rows = Mapping[str, list[Any]]
 
 
@@ -45,10 +46,10 @@ class Session:
     """A session at one moment.
 
     - ``client``: its address; "" for a local session, and None for a process of the server itself.
-    - ``statement``: the running statement with its values; of an idle session the last one, if that is known.
+    - ``statement``: the running statement with its values; for an idle session, its last statement if known.
     - ``state_s``: for how long it has been running that statement, or has been idle.
     - ``wait``: the engine's name for what it waits for.
-    - ``end``: the statements that end it.
+    - ``end``: the statements that terminate the session.
     """
 
     id: int
@@ -84,10 +85,13 @@ class _Sample:
             (holder, waiter) for waiter, holders in self.holders_by_waiter.items() for holder in holders
         )
         blockers = {}
-        for head in (waiters_by_holder.keys() - self.holders_by_waiter.keys()) & self.sessions.keys():
-            waiters, added = set[int](), {head}
-            while added := {waiter for holder in added for waiter in waiters_by_holder.get(holder, ())} - waiters:
-                waiters |= added
+        unblocked_holders = waiters_by_holder.keys() - self.holders_by_waiter.keys()
+        for head in unblocked_holders & self.sessions.keys():
+            waiters, newly_found = set[int](), {head}
+            while newly_found:
+                next_level = {waiter for holder in newly_found for waiter in waiters_by_holder.get(holder, ())}
+                newly_found = next_level - waiters
+                waiters |= newly_found
             if sessions := [self.sessions[waiter] for waiter in sorted(waiters & self.sessions.keys())]:
                 blockers[self.sessions[head]] = sessions
         return blockers
@@ -95,14 +99,15 @@ class _Sample:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseInspector:
-    """Interprets the lines of one member.
+    """Interprets the output of the script on one database server.
 
     - ``engine``: the engine's name for display.
     - ``host_names``: the names of the cluster's hosts, by address.
     - ``client_argv``: the command with which root on ``host`` runs a statement. Its last option takes the statement.
-    - ``literal``: the pattern for `redact_statement`.
-    - ``describe_wait``: turns `Session.wait` into the thing that is waited for, which may be ``replication_wait``.
-    - ``named_lock_wait``: the `Session.wait` for a lock that an application has named itself.
+    - ``literal``: matches the literal values in a statement, which `redact_statement` hides.
+    - ``describe_wait``: translates `Session.wait` into plain words.
+    - ``replication_wait``: the result of ``describe_wait`` for a session that waits for replication.
+    - ``named_lock_wait``: the `Session.wait` of a session that waits for an advisory (application-defined) lock.
     """
 
     engine: str
@@ -116,7 +121,7 @@ class DatabaseInspector:
 
     def make_inspection(self, argv: Sequence[str], script: str) -> Inspection:
         """Return the inspection that feeds ``script`` to the client ``argv``."""
-        # On an overloaded server, the lines that have arrived in time are still of use.
+        # timeout(1) keeps the partial output, which is still useful if an overloaded server cannot finish in time.
         limited_argv = ("timeout", "--foreground", "--preserve-status", str(SCRIPT_TIMEOUT_S), *argv)
         collector = Call("holdfast.host.collectors:run_command", {"argv": limited_argv, "stdin_data": script})
         return Inspection(Stage.DATABASE, collector, self.read, timeout_s=SCRIPT_TIMEOUT_S + 2)
@@ -131,11 +136,12 @@ class DatabaseInspector:
             return Observation(suspects=(Suspect(Strength.DECISIVE, summary, next_command=command),))
         if not samples or not rows["server"]:
             raise ValueError(errors[0] if errors else "the server does not answer")
+        # Examine the busiest sample, and the latest of equally busy ones.
         sample = max(reversed(samples), key=lambda candidate: len(candidate.active))
         server, blockers = rows["server"][0], sample.find_blockers()
         clients = [session for session in sample.sessions.values() if session.client is not None]
         blocking = list(self._find_blocking(blockers))
-        # The sessions that wait for a suspect are its victims, and are not reported again.
+        # Sessions that wait for a reported blocker are slow only because of it, so they are not reported themselves.
         victims = {waiter for head, queue in blockers.items() if head.age_s >= BLOCKER_AGE_S for waiter in queue}
         running = [session for session in sample.active if session not in victims]
         suspects = (
@@ -191,22 +197,21 @@ class DatabaseInspector:
         for head, waiters in sorted(blockers.items(), key=lambda item: (-len(item[1]), -item[0].age_s)):
             if head.age_s < BLOCKER_AGE_S:
                 continue
-            # Standby workers may wait for a named lock by design.
-            is_by_design = len(waiters) < FEW_SESSIONS and {waiter.wait for waiter in waiters} == {
-                self.named_lock_wait
-            }
             state = "busy" if head.is_active else "idle"
             if head.transaction_s is not None:
                 state += f" in a transaction that is {head.age_s:.0f} s old"
             else:
                 state += f" for {head.age_s:.0f} s"
-            first = max(waiters, key=lambda waiter: waiter.state_s)
-            is_harmless = is_by_design or (len(waiters) < FEW_SESSIONS and first.state_s < 1)
+            longest_waiter = max(waiters, key=lambda waiter: waiter.state_s)
+            # An application's standby workers may wait for an advisory lock by design.
+            is_by_design = all(waiter.wait == self.named_lock_wait for waiter in waiters)
+            is_harmless = len(waiters) < FEW_SESSIONS and (is_by_design or longest_waiter.state_s < 1)
+            others = "others" if len(waiters) > 1 else "other"
             yield self._suspect(
                 Strength.WEAK if is_harmless else Strength.DECISIVE,
                 head,
-                f"blocks {len(waiters)} other{'s' * (len(waiters) > 1)}: it is {state}",
-                f"waiting for {first.state_s:.0f} s ({first.wait}): {self._redact(first)}",
+                f"blocks {len(waiters)} {others}: it is {state}",
+                f"waiting for {longest_waiter.state_s:.0f} s ({longest_waiter.wait}): {self._redact(longest_waiter)}",
             )
 
     def _find_exhausted_keys(self, rows: Rows) -> Iterator[Suspect]:
@@ -222,24 +227,27 @@ class DatabaseInspector:
         for owner, sessions, limit in (("", clients, total), *pools):
             if len(sessions) >= limit:
                 summary = f"{self._server} has no connections left{owner}: {len(sessions)} of {limit} are in use"
-                is_leak = 2 * sum(session.is_active for session in sessions) <= len(sessions)
-                yield self._blame_holders(Strength.DECISIVE if is_leak else Strength.SATURATED, summary, sessions)
+                is_mostly_idle = sum(session.is_active for session in sessions) <= len(sessions) / 2
+                strength = Strength.DECISIVE if is_mostly_idle else Strength.SATURATED
+                yield self._blame_connection_holders(strength, summary, sessions)
                 return
-        if 4 * len(clients) >= total:
-            # A host's share of the connections ends at its router, which cannot tell who holds them.
+        if len(clients) >= total / 4:
+            # Each host's proxy allows only a share of the total, so one host may have run out already. The proxy
+            # cannot tell who holds those connections, so they are reported here.
             origin, count = Counter(map(self._origin, clients)).most_common(1)[0]
             summary = f"{len(clients)} of the {total} connections of {self._server} are in use, {count} from {origin}"
-            yield self._blame_holders(Strength.WEAK, summary, clients)
+            yield self._blame_connection_holders(Strength.WEAK, summary, clients)
 
-    def _blame_holders(self, strength: Strength, summary: str, sessions: Sequence[Session]) -> Suspect:
+    def _blame_connection_holders(self, strength: Strength, summary: str, sessions: Sequence[Session]) -> Suspect:
         groups = group_by_key(((session.user, self._origin(session)), session) for session in sessions)
-        largest = sorted(groups.items(), key=lambda item: -len(item[1]))[:2]
-        evidence = tuple(
-            f"{user} holds {len(group)} from {origin}, of which {sum(not one.is_active for one in group)} are idle"
-            for (user, origin), group in largest
-        )
-        host = next((origin for (_, origin), _ in largest if origin in self.host_names.values()), "")
-        return Suspect(strength, summary, evidence, host and f"holdfast host exec {host} -- ss --tcp --processes")
+        largest_groups = sorted(groups.items(), key=lambda item: -len(item[1]))[:2]
+        evidence = []
+        for (user, origin), group in largest_groups:
+            idle_count = sum(not session.is_active for session in group)
+            evidence.append(f"{user} holds {len(group)} from {origin}, of which {idle_count} are idle")
+        host = next((origin for (_, origin), _ in largest_groups if origin in self.host_names.values()), "")
+        command = f"holdfast host exec {host} -- ss --tcp --processes" if host else ""
+        return Suspect(strength, summary, tuple(evidence), command)
 
     def _find_replication_waits(self, running: list[Session], rows: Rows) -> Iterator[Suspect]:
         for backlog in rows["backlog"]:
@@ -248,7 +256,7 @@ class DatabaseInspector:
         waits_s = [
             session.state_s for session in running if self.describe_wait(session.wait) == self.replication_wait
         ]
-        # The duration is that of the whole statement, so a single long one proves nothing.
+        # `state_s` measures the whole statement, not just this wait. So one slow session does not prove a problem.
         if len(waits_s) > 1 and max(waits_s) >= SLOW_STATEMENT_S:
             summary = f"{len(waits_s)} sessions in {self._server} wait for {self.replication_wait}"
             yield Suspect(Strength.SATURATED, summary, next_command="holdfast status", age_s=max(waits_s))
@@ -257,24 +265,26 @@ class DatabaseInspector:
         for session in sorted(running, key=lambda candidate: -candidate.temp_bytes)[:1]:
             is_near_limit = 0 < limit_bytes <= 2 * session.temp_bytes
             if is_near_limit or session.temp_bytes >= LARGE_TEMP_BYTES:
-                limit = f" (the limit is {limit_bytes >> 20} MB)" if limit_bytes > 0 else ""
-                activity = f"has written {session.temp_bytes >> 20} MB of temporary files{limit}"
+                limit = f" (the limit is {limit_bytes // 2**20} MB)" if limit_bytes > 0 else ""
+                activity = f"has written {session.temp_bytes // 2**20} MB of temporary files{limit}"
                 yield self._suspect(Strength.SATURATED if is_near_limit else Strength.WEAK, session, activity)
 
     def _find_slow_statements(self, running: list[Session]) -> Iterator[Suspect]:
         # Local sessions are mostly Holdfast's own, such as backups. They matter only if they block others.
         groups = group_by_key((self._redact(session), session) for session in running if session.client)
-        for statement, sessions in sorted(groups.items(), key=lambda item: -sum(one.state_s for one in item[1]))[:2]:
+        by_total_time = sorted(groups.items(), key=lambda item: -sum(session.state_s for session in item[1]))
+        for statement, sessions in by_total_time[:2]:
             slowest = max(sessions, key=lambda session: session.state_s)
             wait, count = Counter(self.describe_wait(session.wait) for session in sessions).most_common(1)[0]
             waiting = (f"{count} of {len(sessions)} waiting for {wait}",) if wait else ()
             if slowest.state_s < NOTABLE_STATEMENT_S:
                 continue
-            # A long statement is shown truncated, perhaps before the table that makes it slow.
+            # Truncating a long statement may cut off the table that makes it slow, so its tables are listed too.
             without_values = self.literal.sub(lambda match: match["name"] or "?", slowest.statement)
-            names = dict.fromkeys(_SOURCE_NAME.findall(without_values))
-            sources = (f"it reads from {', '.join(names)}",) if names and statement.endswith("…") else ()
-            if len(sessions) >= (FEW_SESSIONS if slowest.state_s >= SLOW_STATEMENT_S else MANY_SESSIONS):
+            tables = dict.fromkeys(_TABLE_NAME.findall(without_values))
+            sources = (f"it reads from {', '.join(tables)}",) if tables and statement.endswith("…") else ()
+            pile_up_count = FEW_SESSIONS if slowest.state_s >= SLOW_STATEMENT_S else MANY_SESSIONS
+            if len(sessions) >= pile_up_count:
                 summary = (
                     f"{len(sessions)} sessions of {slowest.user} in {self._server} run the same statement, "
                     f"for up to {slowest.state_s:.1f} s"
@@ -306,7 +316,8 @@ class DatabaseInspector:
                 changes.append(change)
         if changes:
             summary = f"{self._server} has settings that are not from the cluster file: {changes[0]}"
-            yield Suspect(Strength.WEAK, summary, ("; ".join(changes[1:]),) if changes[1:] else ())
+            evidence = ("; ".join(changes[1:]),) if len(changes) > 1 else ()
+            yield Suspect(Strength.WEAK, summary, evidence)
 
     def _find_errors(self, before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[Suspect]:
         if counts := [f"{name}: {after[name] - count}" for name, count in before.items() if after[name] > count]:
@@ -316,7 +327,7 @@ class DatabaseInspector:
 
 
 def _parse_rows(stdout: str) -> tuple[Rows, list[_Sample]]:
-    """Return the samples, and the fields of all other lines by kind."""
+    """Return the fields of the lines that belong to no sample, by kind, and the samples."""
     rows, samples = defaultdict[str, list[Any]](list), list[_Sample]()
     for line in stdout.split("\n"):
         with suppress(ValueError, IndexError):
