@@ -100,7 +100,7 @@ def test_a_missing_control_file_counts_only_for_a_member_known_to_be_idle(
 ) -> None:
     (tmp_path / "PG_VERSION").write_text("17")
     api: Any = SimpleNamespace(try_get=lambda _path: status)
-    assert bool(find_rebuild_reason(facts(data=str(tmp_path)), api, Donor("7", (1, 100)), 0.0)) is is_rebuilt
+    assert bool(find_rebuild_reason(facts(data=str(tmp_path)), api, Donor("7", 1, 100), 0.0)) is is_rebuilt
 
 
 def test_data_that_cannot_be_kept_is_deleted_only_on_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

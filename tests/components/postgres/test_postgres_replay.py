@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.components.pgbackrest.service import restoring
 from holdfast.components.postgres.service import recovery, replay, restored_copy
-from holdfast.components.postgres.service.replay import ArchiveEnd, describe_missing_wal, stop_at_last_record
+from holdfast.components.postgres.service.replay import ArchiveEnd, describe_missing_wal, last_record_target_settings
 from holdfast.model.backup import Backup, BackupListing
 from holdfast.workflows.restore import restore_warnings
 
@@ -41,7 +41,7 @@ def test_a_gap_is_not_the_end_of_the_wal(log: str, newest: str, is_complete: boo
 
 
 def test_a_second_replay_ends_where_the_first_did() -> None:
-    *others, target = stop_at_last_record(ENDED).items()
+    *others, target = last_record_target_settings(ENDED).items()
     assert target == ("recovery_target_lsn", "0/1200108")
     assert [text for _, text in others] == [""] * 4, "a backup of a replica sets every kind of target"
 

@@ -157,13 +157,13 @@ def test_patroni_starts_only_at_a_site_that_is_in_charge_or_fenced(
     for name in ("IN_CHARGE", "STANDBY"):
         monkeypatch.setattr(site_state, name, str(tmp_path / name))
     north.has(WRITING)
-    assert (site.is_prepared(north.member), north.follows) == (False, "")
+    assert (site.may_start_patroni(north.member), north.follows) == (False, "")
     (tmp_path / "STANDBY").touch()
-    assert [site.is_prepared(north.member) for _ in range(2)] == [False, True]
+    assert [site.may_start_patroni(north.member) for _ in range(2)] == [False, True]
     assert north.follows == "nobody"
     north.has(WRITING)
     (tmp_path / "IN_CHARGE").touch()
-    assert site.is_prepared(north.member)
+    assert site.may_start_patroni(north.member)
 
 
 @pytest.mark.parametrize(

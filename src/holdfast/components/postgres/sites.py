@@ -1,4 +1,4 @@
-"""The additional parts of a member in a cluster with two sites; `service/site.py` does the work."""
+"""The files and units that install `service/site.py` on each database member of a cluster with two sites."""
 
 import json
 from typing import Any
@@ -32,13 +32,13 @@ def site_command(context: Context) -> str:
 def site_parts(context: Context, facts_json: str, archive: ArchiveTerms | None) -> tuple[Part, ...]:
     """Return the service that makes this member's site the primary or a standby, whichever it should be.
 
-    The service restarts when ``facts_json`` changes, because it reads the member's facts only once.
+    ``facts_json`` holds the member's settings. The service reads them only once, so it restarts when they change.
     """
     if not context.spec.sites:
         return ()
     names, layer = own_names(context), context.layer.name
     unit = f"{names.runtime_name}-site.service"
-    # The stored keys of `SiteMember` in `service/site.py`.
+    # `SiteMember` in `service/site.py` reads these settings. "near" is this site, and "far" is the other site.
     settings = {
         "layer": layer,
         "site": context.host.site,
@@ -69,8 +69,9 @@ def site_parts(context: Context, facts_json: str, archive: ArchiveTerms | None) 
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command to drop `holdfast_segment`, the SQL function that served archived WAL to the other site.
 
-    Patroni drops the replication slot itself. The table of heartbeats stays, because it records which host wrote each
-    timeline. Dropping it would also mislead `holdfast restore --before-drop`, which looks for the last dropped table.
+    The command runs when the cluster goes back to one site. Patroni drops the replication slot itself. The table
+    `holdfast_heartbeat` stays, because restores need its record of which host wrote each timeline. Dropping it would
+    also mislead `holdfast restore --before-drop`, which looks for the last dropped table.
     """
     drop_sql = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
     psql = ("runuser", "-u", "postgres", "--", "psql", "-X", "-d", own_names(context).conninfo())

@@ -1,4 +1,4 @@
-"""The options of the database layer, their validation, and their weaknesses."""
+"""The options of the database layer, their validation, and the risks and outages that follow from them."""
 
 import math
 import re
@@ -44,7 +44,7 @@ _ALTERNATIVES = {
     "synchronous_commit": "set `durability` under `promises` instead",
     "synchronous_standby_names": "set the number of replicas to wait for with `sync_replicas`",
 }
-# Patroni accepts these only for a server that is created from a backup.
+# Patroni accepts these parameters only for a server that is created from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
 # PostgreSQL starts with each of these values, but is then unusable.
 _HARMFUL_VALUES = {
@@ -134,7 +134,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:
     """Return what a site with these hosts lacks for early failover; "" if it lacks nothing."""
     if spec.promises.durability is Durability.PERFORMANCE:
-        # Replicas cannot fence a leader that does not wait for them.
+        # Replicas fence the leader by no longer confirming its commits. That works only if commits wait for them.
         return "`durability: availability` or `durability: protection`"
     return f"{EARLY_FAILOVER_MIN_HOSTS} database hosts" if len(hosts) < EARLY_FAILOVER_MIN_HOSTS else ""
 
@@ -147,7 +147,7 @@ def failover_s(spec: Spec, layer: Layer) -> float:
 def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse an explicit ``early_failover`` if no site can support it.
 
-    It is accepted if only one of two sites has too few hosts.
+    With two sites, it is enough that the larger site has the required number of hosts.
     """
     options = PostgresOptions.of(layer)
     other_layer = spec.other_site.layers.get(layer.name, layer) if spec.other_site else layer

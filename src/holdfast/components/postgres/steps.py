@@ -1,4 +1,4 @@
-"""The steps that make a running member's parameters, roles and privileges match the design."""
+"""The steps that give a running database member the parameters, roles and privileges of the cluster file."""
 
 from holdfast.components.postgres.names import api_url, own_names
 from holdfast.model.component import Context
@@ -11,7 +11,10 @@ def step_name_suffix(context: Context) -> str:
 
 
 def configuration_steps(context: Context) -> tuple[Part, ...]:
-    """Return a member's steps in the order in which they run. Each has a command and a check."""
+    """Return a member's steps in the order in which they run.
+
+    Each step has a name, a command, and a check. The command is skipped if the check succeeds.
+    """
     names, url = own_names(context), api_url(context)
     check_script = names.script("check")
     config_tool = names.program("dynamic_config")

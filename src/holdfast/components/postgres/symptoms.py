@@ -1,4 +1,7 @@
-"""Log lines of PostgreSQL and Patroni that indicate a failure or a change of leader."""
+"""Log lines of PostgreSQL and Patroni that indicate a failure or a change of leader.
+
+Each symptom has a rank (how close it is to the root cause), a pattern, an explanation and usually a remedy.
+"""
 
 from holdfast.model.diagnosis import Rank, Symptom
 
@@ -18,7 +21,7 @@ SYMPTOMS = (
     ),
     Symptom(
         Rank.PROCESS,
-        # Logged by the watcher when it kills a hung server.
+        # Holdfast's watchdog service (`watcher`) logs this when it kills a hung server.
         r"has (?:greeted nobody|served none of).*: killing it",
         "PostgreSQL on {host} accepted connections but did not answer, so it was killed",
         "its last log lines show why: holdfast logs --app database --host {host}",

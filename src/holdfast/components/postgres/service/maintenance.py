@@ -1,8 +1,10 @@
 """Routine maintenance of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS INDEX
 
+FACTS is the file with this member's settings. INDEX is its index in the list of members. The program:
+
 1. Sets the parameters that depend on this host's memory and free disk space (`sizing.py`).
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
-3. Rebuilds a replica that can no longer follow the leader. INDEX is the member's index; it staggers the rebuilds.
+3. Rebuilds a replica that can no longer follow the leader.
 4. Records which installed extensions have no package on this host, for `holdfast status`.
 5. Switches over to a healthy replica if this member leads and its data is corrupt.
 """
@@ -44,6 +46,7 @@ def main(facts_path: str, member_index: str) -> None:
         if status.get("state") == "running":
             with log_and_continue():
                 set_limits(facts)
+            # A restore creates this marker file when it switches strict mode on.
             if strict_marker.exists() and time.time() - strict_marker.stat().st_mtime > STRICT_MODE_TIMEOUT_S:
                 with log_and_continue():
                     leave_strict_mode(facts, api)
@@ -52,7 +55,7 @@ def main(facts_path: str, member_index: str) -> None:
             switch_to_healthy_replica(facts, api)
         elif is_leading_or_streaming(status):
             facts.rebuild_reason_file.unlink(missing_ok=True)
-            # This check runs only on a healthy member, because it opens every database and could delay a rebuild.
+            # Extensions are checked only on a healthy member: opening every database could delay a rebuild.
             report = {"unavailable": list_unavailable_extensions(facts)}
             files.replace(Path(facts.maintenance_dir, "extensions"), json.dumps(report) + "\n")
             report_keys(facts)
@@ -90,9 +93,9 @@ def set_limits(facts: MemberFacts) -> None:
 
 
 def leave_strict_mode(facts: MemberFacts, api: PatroniApi) -> None:
-    """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises HostError, OSError."""
+    """Reset ``synchronous_mode_strict`` to the value that a restore saved in a file. Raises HostError, OSError."""
     # Read the file as the owner of its folder, not as root: the owner could have replaced it with a link to any file.
-    # A power cut may have left it empty.
+    # A power cut may have left the file empty.
     if previous_json := run("cat", facts.strict_marker, timeout_s=TIMEOUT_S).stdout_or_raise():
         api.request("/config", "PATCH", json.loads(previous_json))
     files.remove(Path(facts.strict_marker))

@@ -20,16 +20,16 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
-# The newest installed client. Debian's wrapper /usr/bin/psql starts slowly.
+# The newest installed psql. It is called directly, because Debian's wrapper /usr/bin/psql starts slowly.
 _CLIENT = max(map(str, Path("/usr/lib/postgresql").glob("*/bin/psql")), default="psql")
 PSQL = (_CLIENT, "-XqAt", "-vON_ERROR_STOP=1", "-f", "-")
-# Connections and statements have their own, shorter timeouts.
+# The timeout of one whole run of psql. Its connection and its statements have their own, shorter timeouts.
 QUERY_TIMEOUT_S = 120.0
 # A migration's statement is cancelled when it has waited this long for a table lock, because all later sessions that
 # need the table queue behind it.
 LOCK_WAIT_S = 2.0
 POLL_S = 0.5
-# The exit codes of `watch`.
+# The exit codes of `watch`, in ascending order of severity.
 NO_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 # With this search_path, the application's objects cannot shadow the functions that are called here.
 SESSION_OPTIONS = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
@@ -99,9 +99,9 @@ def main(environment_path: str, user: str, verb: str, *args: str) -> None:
         sys.exit(__doc__)
 
 
-def build_login_env(environment: str) -> dict[str, str]:
-    """Return libpq's environment variables for DATABASE_URL; they keep the password out of the process list."""
-    line = next(line for line in environment.splitlines() if line.startswith("DATABASE_URL="))
+def build_login_env(env_file_text: str) -> dict[str, str]:
+    """Convert DATABASE_URL to libpq's environment variables, which keep the password out of the process list."""
+    line = next(line for line in env_file_text.splitlines() if line.startswith("DATABASE_URL="))
     url = urlsplit(line.partition("=")[2].strip('"'))
     url_variables = {
         "PGHOST": url.hostname,
@@ -111,7 +111,7 @@ def build_login_env(environment: str) -> dict[str, str]:
     }
     option_variables = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
     variables = {name: unquote(value) for name, value in url_variables.items() if value}
-    # Otherwise psql looks for certificates in the user's home, and fails if that directory belongs to a container.
+    # psql looks for certificates in HOME, and would fail if the user's real home belongs to a container.
     variables["HOME"] = "/nonexistent"
     variables |= option_variables
     return variables | {
@@ -169,13 +169,13 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
     - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so the migration's
       statement was cancelled.
 
-    `lock_timeout` is no substitute. It would cover only the first case, and only if the migration's driver
-    takes settings from its environment. It would also cancel harmless waits, such as that of CREATE INDEX
-    CONCURRENTLY, which then leaves an invalid index.
+    PostgreSQL's `lock_timeout` cannot replace this function. It would cover only the first case, and only if the
+    migration's driver takes settings from its environment. It would also cancel harmless waits, for example in
+    CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
     """
     outcome, locks_sql = NO_CONFLICT, LOCKS_SQL.replace(":'since'", f"'{started_at}'")
     while not select.select([sys.stdin], [], [], POLL_S)[0]:
-        # No answer means that the leader is changing. That is ignored here, because the migration notices it too.
+        # The server does not answer during a change of leader. That is ignored: the migration gets its own error.
         locks = json.loads(session.ask(locks_sql) or "{}")
         for lock in locks.get("waits") or ():
             if lock["seconds"] >= LOCK_WAIT_S and cancel_statement(session, lock):

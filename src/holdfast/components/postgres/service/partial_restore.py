@@ -1,5 +1,6 @@
-"""Partial restore: load one table or database of a restored copy into production.
+"""Partial restore: load one table or database from a backup into production.
 
+The *copy* is a temporary server that runs the restored backup.
 The data is loaded with the privileges of the database's owner, not of the superuser.
 ``copy_data`` and ``production_data`` are the data directories of the two servers, which both run on this host.
 """
@@ -36,6 +37,7 @@ from .sessions import (
 RESTORED = "restored"
 QUOTED_NAME = r'"(?:[^"]|"")+"'
 # The objects that a table depends on. Columns: the catalogue's OID, the object's OID, its kind, its qualified name.
+# table_parts are the objects that are dropped with the table, such as its indexes. OIDs below 16384 are built in.
 DEPENDENCIES_SQL = """
 WITH RECURSIVE tables (oid) AS (
     SELECT :'table'::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN tables ON inhparent = tables.oid),
@@ -91,7 +93,8 @@ SQL_ASCII_OPTIONS_SQL = """
 SELECT format('ENCODING SQL_ASCII LOCALE_PROVIDER libc LC_COLLATE %L LC_CTYPE %L', datcollate, datctype)
 FROM pg_database WHERE datname = :'name' AND pg_encoding_to_char(encoding) = 'SQL_ASCII';
 """
-# The non-empty tables that the given pg_dump options exclude. They belong to extensions, but may hold a user's rows.
+# The non-empty tables that the given pg_dump options exclude. These tables belong to extensions, but a user may have
+# added rows to them.
 EXCLUDED_TABLES_SQL = """
 SELECT string_agg(format('%I.%I', nspname, relname), ', ' ORDER BY nspname, relname)
 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace, string_to_array(:'options', ' ') AS exclusions
@@ -147,7 +150,7 @@ def create_extensions(copy_data: Path, production_data: Path, database: str, own
                 f'CREATE SCHEMA IF NOT EXISTS :"schema"; GRANT USAGE ON SCHEMA :"schema" TO :"owner"; {create_sql}'
             )
             options.append(f"--exclude-schema={schema}")
-        # pg_cron can be created only in the database that a parameter names.
+        # pg_cron is skipped, because it can be created only in the database named by cron.database_name.
         if extension != "pg_cron":
             sql(production_data, LOADING_DATABASE, create_sql, extension=extension, schema=schema, owner=owner)
     return options
@@ -165,7 +168,8 @@ def restore_table(copy_data: Path, production_data: Path, database: str, table: 
         # The copy is disposable, so the table's schema is changed there, before the dump.
         move_sql = 'CREATE SCHEMA IF NOT EXISTS :"schema"; ALTER TABLE :table SET SCHEMA :"schema"'
         sql(copy_data, database, move_sql, schema=RESTORED, table=original_name)
-        name = f"{RESTORED}.{original_name[len(extract_schema(original_name)) + 1 :]}"
+        unqualified_name = original_name.removeprefix(f"{extract_schema(original_name)}.")
+        name = f"{RESTORED}.{unqualified_name}"
         if relation_exists(production_data, database, name):
             raise HostError(f"table {name} exists already: drop or rename it first")
         sql(production_data, database, 'CREATE SCHEMA IF NOT EXISTS :"schema"', owner, schema=RESTORED)
@@ -202,10 +206,9 @@ def resolve_table_name(text: str, tables: Sequence[Sequence[str]]) -> str:
     The name is tried literally, then as an SQL identifier, each with or without a schema.
     ``tables``: the schema, name and qualified name of each table.
     """
-    folded_parts = [
-        part if part.startswith('"') else part.lower() for part in re.findall(f"{QUOTED_NAME}|[^.]+", text)
-    ]
-    identifiers = [part[1:-1].replace('""', '"') if part.startswith('"') else part for part in folded_parts]
+    # As in SQL, a quoted part keeps its case, and an unquoted part is converted to lower case.
+    parts = re.findall(f"{QUOTED_NAME}|[^.]+", text)
+    identifiers = [part[1:-1].replace('""', '"') if part.startswith('"') else part.lower() for part in parts]
     matchers = (
         lambda schema, name: text == name,
         lambda schema, name: text == f"{schema}.{name}",
@@ -245,9 +248,9 @@ def dump_missing_dependencies(
     """Yield commands that dump a table's dependencies (types, functions, sequences) if production lacks them."""
     existing_objects = {tuple(row) for row in query_rows(production_data, database, USER_OBJECTS_SQL)}
     missing_objects = [
-        row
-        for row in query_rows(copy_data, database, DEPENDENCIES_SQL, table=table)
-        if tuple(row[2:]) not in existing_objects
+        (catalogue, oid, kind, identity)
+        for catalogue, oid, kind, identity in query_rows(copy_data, database, DEPENDENCIES_SQL, table=table)
+        if (kind, identity) not in existing_objects
     ]
     sequences = [f"--table={identity}" for _, _, kind, identity in missing_objects if kind == "sequence"]
     object_ids = {f"{catalogue} {oid}" for catalogue, oid, kind, _ in missing_objects if kind != "sequence"}

@@ -10,8 +10,8 @@ from holdfast.host import peers
 
 # A response of Patroni's API, or its dynamic configuration.
 Json = Mapping[str, Any]
-# The body of a PATCH request that only wakes Patroni's loop. Any PATCH of the configuration wakes the loop, and this
-# one changes nothing, because it removes a key that does not exist.
+# Any PATCH of the configuration makes Patroni run its main loop at once. This request body has no other effect,
+# because it removes a key that does not exist.
 WAKE_UP = {"holdfast": None}
 # After a wake-up, one pass of Patroni's loop takes at most this long. Patroni then sleeps for its loop_wait of 1 s.
 LOOP_RUN_S = 0.25
@@ -58,7 +58,7 @@ def is_up(api: PatroniApi) -> bool:
 
 
 def is_running_leader(member: Json) -> bool:
-    """Return whether a member is a running leader, or a standby leader that streams from the other site."""
+    """Return whether a member is a running leader, or a standby cluster's leader that is streaming WAL."""
     return (member["role"], member["state"]) in (("leader", "running"), ("standby_leader", "streaming"))
 
 

@@ -1,8 +1,9 @@
 """The system user and the settings (PGOPTIONS) with which Holdfast opens its sessions.
 
 With ALTER DATABASE or ALTER ROLE, a database's owner can preset parameters for all sessions in that database.
-PGOPTIONS overrides those values. A SET statement would come too late, because some parameters affect how a session
-starts and how its statements are parsed.
+A malicious or careless owner could thereby break or subvert Holdfast's sessions, so PGOPTIONS overrides those values.
+A SET statement would come too late, because some parameters affect how a session starts and how its statements
+are parsed.
 """
 
 # A command prefix that runs the command as the server's system user.
@@ -12,7 +13,7 @@ _COMMON_SETTINGS = (
     "client_encoding=UTF8",
     "standard_conforming_strings=on",
     "backslash_quote=safe_encoding",
-    # These could keep a session from starting or from doing its work.
+    # Other values of these parameters could keep a session from starting or from doing its work.
     "local_preload_libraries=",
     "exit_on_error=off",
     "restrict_nonsystem_relation_kind=",
@@ -29,8 +30,8 @@ _COMMON_SETTINGS = (
     "default_table_access_method=heap",
 )
 _SUPERUSER_SETTINGS = (
-    # With a search path, PostgreSQL would prefer a user's function to a built-in one of the same name if its argument
-    # types matched better.
+    # The search path is empty. Otherwise a user's function could be called instead of a built-in one of the same
+    # name, because PostgreSQL picks the function whose argument types match best.
     "search_path=",
     "role=none",
     # These affect the meaning of statements and the format of results.

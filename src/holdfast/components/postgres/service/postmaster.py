@@ -1,4 +1,7 @@
-"""Inspect a server without a session: its postmaster.pid, its processes and its logged errors."""
+"""Inspect a PostgreSQL server without connecting to it: its postmaster.pid, its processes and its logged errors.
+
+In all functions, ``data`` is the server's data directory.
+"""
 
 import os
 import re
@@ -9,7 +12,7 @@ from holdfast.host.errors import HostError
 
 # The indexes of two lines in postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3
-# When a server shuts down, each of its sessions logs a FATAL message too. This pattern does not match those.
+# Matches a fatal error or a hint, except for the routine messages that sessions log during a start or a shutdown.
 _FATAL = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")
 
 
@@ -37,7 +40,7 @@ def is_stopping(data: Path) -> bool:
 
 
 def open_pidfd(pid: int, data: Path) -> int:
-    """Open a pidfd for one of the server's processes.
+    """Open a pidfd (a file descriptor that refers to a process) for one of the server's processes.
 
     Raises FileNotFoundError or ProcessLookupError if the process has exited, HostError if it is not this server's.
     """
@@ -70,6 +73,7 @@ def remove_stale_pid_file(data: Path) -> None:
     except FileNotFoundError:
         return
     except ValueError:
+        # The file is empty or damaged. No process has the PID 0, so the file is removed below.
         pid = 0
     # A server in single-user mode writes its PID as a negative number.
     if not is_postmaster(abs(pid), data):

@@ -20,7 +20,8 @@ _PSQL_ENVIRONMENT = {"PGCONNECT_TIMEOUT": "1", "PGOPTIONS": "-c statement_timeou
 def collect(url: str, paths: Mapping[str, str], psql_argv: Sequence[str], query: str) -> Data:
     """Return Patroni's ``status`` of this member and of the ``cluster``, and further ``details``.
 
-    While a restore keeps the member stopped, Patroni does not run, and the result is the record of that restore.
+    During a restore, Patroni is kept stopped. The result is then the content of the file ``paths["hold"]``, which
+    describes that restore.
     """
     if restore_record := read_json(paths["hold"]):
         return dict(restore_record)
@@ -45,15 +46,17 @@ def _read_details(paths: Mapping[str, str]) -> Data:
     for path in (paths["skipped_patches"], *reports, paths["bootstrap"]):
         with suppress(OSError, ValueError):
             details |= read_json(path)
-    # `bootstrap.py` leaves this value empty while it is still restoring a backup.
+    # `bootstrap.py` leaves "restored_to" empty while it is restoring a backup. The size on disk shows the progress.
     if details.get("restored_to") == "":
         details["restored_kb"] = _measure_size_kb(data_folder)
     with suppress(OSError):
+        # This file exists while the member is being rebuilt from the leader, and says why.
         if (reason := read_text(f"{paths['maintenance']}/reason")) is not None:
             details |= {"copied_kb": _measure_size_kb(data_folder), "copied_because": reason}
     if os.path.lexists(paths["corrupt_marker"]):
         details["is_corrupt"] = True
     with suppress(OSError):
+        # Report the quarantine folder, to which damaged data is moved, if it has any entries.
         if read_mtimes(f"{data_folder}.damaged/[!.]*"):
             details["quarantine"] = f"{data_folder}.damaged"
         # Only unlogged relations have an init fork, so they can be detected without connecting to any database.

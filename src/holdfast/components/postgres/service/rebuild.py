@@ -1,8 +1,8 @@
 """Give a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
 
-The old data directory is moved into quarantine, which makes Patroni clone the leader. `maintenance.py` does the same
-automatically for a member that can no longer follow the leader. That decision never relies on the log, because
-clients can make PostgreSQL log any text.
+The old data directory is moved to a quarantine folder. Patroni then finds no data, and clones the leader.
+`maintenance.py` does the same automatically for a member that can no longer follow the leader. Such a member is
+recognised without reading the server's log, because clients can make PostgreSQL log any text.
 """
 
 import signal
@@ -33,7 +33,8 @@ class Donor(NamedTuple):
     """A server that this member can replicate from: its system identifier, and its timeline and LSN."""
 
     system_id: str
-    position: tuple[int, int]
+    timeline: int
+    lsn: int
 
 
 def find_rebuild_obstacle(cluster: Json, name: str) -> str:
@@ -48,11 +49,11 @@ def find_rebuild_obstacle(cluster: Json, name: str) -> str:
 
 
 def identify_donor(facts: MemberFacts, address: str) -> Donor:
-    """Identify a server over the same kind of replication connection that cloning uses. Raises HostError."""
+    """Query a server's identifier and WAL position over a replication connection. Raises HostError."""
     conninfo, env = build_login(facts, address, "replicator")
     row = psql(facts.bin_dir, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
     system_id, timeline, lsn, _ = row.split("|")
-    return Donor(system_id, (int(timeline), wal.parse_lsn(lsn)))
+    return Donor(system_id, int(timeline), wal.parse_lsn(lsn))
 
 
 def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
@@ -72,6 +73,7 @@ def is_rebuild_candidate(facts: MemberFacts, status: Json) -> bool:
     """Return whether a member has data but neither leads nor streams, and is not paused, rewinding or cloning."""
     if not status or is_leading_or_streaming(status) or status.get("xlog", {}).get("paused"):
         return False
+    # A rewind creates the marker file and deletes postmaster.opts. The server's next start recreates postmaster.opts.
     is_rewinding = Path(f"{facts.data}.rewinding").exists() and not Path(facts.data, "postmaster.opts").exists()
     return not is_rewinding and status["state"] != "creating replica" and any(Path(facts.data).glob("*"))
 
@@ -83,14 +85,14 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, stagg
     begin a rebuild at the same moment. Raises HostError, OSError.
     """
     control = wal.read_control(facts)
-    replayed_lsns, segments = set(), []
+    replayed_lsns, awaited_segments = set(), []
     for _ in polls(stagger_s + (STUCK_S if control else POLL_S), POLL_S):
         status = api.try_get("/patroni")
         if not is_rebuild_candidate(facts, status):
             return ""
         if "xlog" in status:
             replayed_lsns.add(status["xlog"]["replayed_location"])
-        segments.append(wal.find_awaited_segment(Path(facts.data)))
+        awaited_segments.append(wal.find_awaited_segment(Path(facts.data)))
     if wal.read_control(facts) != control or len(replayed_lsns) > 1:
         # The member has made progress while it was observed.
         return ""
@@ -98,18 +100,18 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, stagg
         return "its control file is damaged, or was moved away to keep it from starting"
     timeline = max(control.timeline, status.get("timeline") or 0)
     position = (timeline, max(replayed_lsns, default=control.checkpoint_lsn))
-    if control.system_id != donor.system_id or position >= donor.position:
+    if control.system_id != donor.system_id or position >= (donor.timeline, donor.lsn):
         raise HostError("this member does not follow the leader, but is not rebuilt: the leader's data is not newer")
-    if is_stalled(segments):
+    if is_stalled(awaited_segments):
         return "neither the leader nor the archive has the WAL that it needs next"
-    has_usable_wal = replayed_lsns or any(segments) or wal.has_checkpoint(facts, control)
+    has_usable_wal = replayed_lsns or any(awaited_segments) or wal.has_checkpoint(facts, control)
     return "" if has_usable_wal else "its own WAL is gone or damaged"
 
 
 def is_stalled(awaited_segments: list[str]) -> bool:
     """Return whether replay waited for the same segment in the first and the last third of the samples.
 
-    Each sample is a result of `wal.find_awaited_segment`.
+    Each sample is the name of the segment that replay was waiting for, or "" if replay was not waiting.
     """
     third = len(awaited_segments) // 3
     early_segment = max(awaited_segments[:third], default="")
@@ -120,8 +122,9 @@ def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, stagger_s: float) -> N
     """Rebuild this member if it is beyond repair. Raises HostError or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
     reason = find_rebuild_reason(facts, api, donor, stagger_s)
-    # If the leader's timeline has changed meanwhile, there was a failover, and the member gets another chance.
-    if reason and find_donor(facts, api).position[0] == donor.position[0]:
+    # If the leader's timeline has changed meanwhile, there was a failover, and the member may be able to follow the
+    # new leader.
+    if reason and find_donor(facts, api).timeline == donor.timeline:
         quarantine_data(facts, reason)
 
 
@@ -143,8 +146,8 @@ def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False
     # Stop the server only after the move, or Patroni would start it again.
     with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, HostError):
         send_signal(read_pid_file_number(old_data, PID_LINE), old_data, signal.SIGQUIT)
-    # The reason is only shown by `status`, so errors are ignored. The folder of the file does not exist until
-    # `maintenance.py` has run once.
+    # Writing fails if `maintenance.py` has not yet created the file's folder. That is harmless, because the reason is
+    # only displayed by `holdfast status`.
     with suppress(OSError):
         facts.rebuild_reason_file.write_text(reason)
     if not is_kept:
@@ -158,15 +161,17 @@ def rebuild_on_request(facts: MemberFacts) -> None:
     apis = (PatroniApi(url, facts.tls) for name, url in facts.member_urls.items() if name != facts.name)
     if not (api := next((api for api in apis if api.try_get("/cluster")), None)):
         raise HostError("this member cannot be rebuilt now: no other member answers")
+    # Called only as a check: it raises an error if there is no leader to copy from.
     find_donor(facts, api)
     if Path(facts.data).exists():
         quarantine_data(facts, "an operator asked for it", may_delete=True)
 
 
 def rebuild_after_rewind(facts: MemberFacts, conninfo: str) -> None:
-    """Rebuild this member if the source of a failed rewind still leads the same database.
+    """Rebuild this member after pg_rewind has failed. Raises HostError, OSError.
 
-    Raises HostError, OSError.
+    ``conninfo`` connects to the server that was the source of the rewind. Nothing is done unless that server is
+    still a primary, and has the same system identifier as this member.
     """
     query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
     control = wal.read_control(facts)

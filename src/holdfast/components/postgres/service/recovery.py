@@ -32,7 +32,7 @@ from .sessions import CONNECTABLE, SUPERUSER, as_postgres, psql, run, session_en
 from .wal import SEGMENT
 
 # The outcome of a replay is parsed from the server's log, so these settings override the backup's logging parameters.
-PLAIN_LOG = {
+LOG_SETTINGS = {
     "logging_collector": "off",
     "log_destination": "stderr",
     "log_min_messages": "warning",
@@ -42,7 +42,7 @@ PLAIN_LOG = {
 }
 # The settings of a server that recovers without clients. hot_standby is off, because a hot standby pauses its replay
 # if the WAL was written with a higher value of a parameter such as max_connections.
-ISOLATED_SETTINGS = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
+ISOLATED_SETTINGS = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **LOG_SETTINGS}
 # Nothing is archived until the recovery is verified. Otherwise a later recovery could find the new timeline in the
 # archive, and follow it.
 NO_ARCHIVE_SETTINGS = {"archive_command": ""}
@@ -51,7 +51,7 @@ RECOVERY_MARKER_FILES = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
 # The timeout for fetching one WAL file. The archive program has its own, shorter timeouts.
 FETCH_TIMEOUT_S = 3600.0
-# Any port will do: the socket directory is private.
+# The port only names the Unix socket. It cannot conflict with another server, because the socket's folder is private.
 PORT = "1"
 
 
@@ -61,21 +61,23 @@ def read_newest_timeline(data: Path) -> int:
 
 
 def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
-    """Raise HostError unless a recovery's new timeline comes after that of the archive's newest segment.
+    """Raise HostError unless ``new_timeline`` is higher than the timeline of the archive's ``last_segment``.
 
     Without an explicit target timeline, PostgreSQL takes the first number that has no history file in the archive.
     With two sites, that may be a number that the other site has already used.
     """
+    # The first eight hexadecimal digits of a segment's name are its timeline.
     if f"{new_timeline:08X}" <= last_segment[:8]:
         remedy = "run holdfast restore --latest first, and then restore to the time that you want"
         raise HostError(f"the restored data would reuse timeline {new_timeline}: {remedy}")
 
 
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
-    """Return the cluster's current values of the `STANDBY_LIMITS`, which override the values in a backup.
+    """Return the current values of limits such as max_connections, which a standby must not have below its primary's.
 
-    If the recovery ran with values above the current ones, all members would need a restart afterwards. A
-    max_prepared_transactions of 0 is left out, because older WAL may still contain prepared transactions.
+    The recovery uses these values instead of those in the backup. If it ran with higher values, all members would
+    need a restart afterwards. A max_prepared_transactions of 0 is left out, because older WAL may still contain
+    prepared transactions.
     """
     limits = {name: str(parameters.get(name, default)) for name, default in STANDBY_LIMITS.items()}
     return {name: limit for name, limit in limits.items() if limit != "0"}
@@ -158,7 +160,7 @@ class Recovery:
 
         For the new timeline, PostgreSQL takes the first number after the target timeline that has no history file in
         the archive or in pg_wal. The archive lacks the other site's history files, so empty files are created in
-        their place. These are kept after the recovery, because replicas request them.
+        their place. The empty files are kept after the recovery, because replicas request them.
         """
         numbers = range(record.timeline, max(record.timeline, record.former_timeline or 0) + 1)
         target_file, *later_files = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
@@ -170,12 +172,16 @@ class Recovery:
                     "of that number: choose an earlier time"
                 )
         for path in later_files:
+            # Fetch the real file only when restoring from this site's own backups; fork_line is None in that case.
             if record.fork_line is None:
                 self._fetch(path.name, path)
             run("touch", path).stdout_or_raise()
 
     def _replay(self, lineage: str, /, **settings: str) -> bool:
-        """Run the recovery, and open every database; return False if the server exits instead."""
+        """Run the recovery, and open every database; return False if the server exits instead.
+
+        ``lineage`` is the history that the recovered data must have (see `lineage.py`); "" skips that check.
+        """
         with self._server(**NO_ARCHIVE_SETTINGS, **settings) as is_up:
             if is_up:
                 self._open_databases()

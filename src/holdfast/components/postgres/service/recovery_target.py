@@ -2,10 +2,13 @@
 
 The HOST arguments are the members at this site. The targets latest@FOLDER and TIME@FOLDER lie in the backups that
 another site keeps in FOLDER. The target `undo` cancels an unfinished restore. If there is none, `undo` stands
-for the time at which the last restore was accepted.
+for the time at which the last restore was completed.
 
 The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same target, its record
 comes first, so that it can be resumed. The record of a new restore may follow.
+
+With two sites, the leader regularly writes a *heartbeat*: a row with its timeline, its host and the time. The
+*lineage* options, which are derived from the heartbeats, let a restore check that it has followed the right WAL.
 """
 
 import json
@@ -17,6 +20,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from holdfast.host import commands, records
 from holdfast.host.dcs import DcsError
@@ -35,6 +39,13 @@ from .sessions import SUPERUSER, psql, run, session_env
 # After a failover, the old timeline's last segment is archived under the new timeline's number. So a recovery along
 # the old timeline may be unable to reach its last LAST_SEGMENT_S seconds.
 LAST_SEGMENT_S = 60.0
+
+
+class AbandonedTimeline(NamedTuple):
+    """The timeline that the cluster was on before a restore, and the time at which that restore was completed."""
+
+    number: int
+    abandoned_at: datetime
 
 
 def main(facts_path: str, target: str, *hosts: str) -> None:
@@ -58,12 +69,13 @@ def list_restore_choices(
 
     Raises HostError.
     """
+    # ``next_leader`` is set once a restore has reached its result, and names the member that must start first.
     if pending_restore and not pending_restore.next_leader:
         if target == "undo":
             return [replace(pending_restore, is_cancelled=True)]
         if target == pending_restore.requested_target:
             return [pending_restore]
-        # The cluster is half restored, so the former leader and its timeline are known only from the first attempt.
+        # The cluster is half restored, so the former leader and its timeline must be taken from the pending restore.
         new_restore = plan_restore(facts, target, past_restores, hosts)
         return [
             replace(
@@ -77,8 +89,8 @@ def list_restore_choices(
     resumable_restores = [restore for restore in past_restores[-1:] if restore.requested_target == target]
     try:
         new_restore = plan_restore(facts, target, past_restores, hosts)
-        # If a restore is still pending here, only its ``next_leader`` has the right data. So if the new restore
-        # fails, the members must not simply elect a leader.
+        # If an earlier restore is still pending, only its ``next_leader`` has the right data. The new restore is then
+        # marked as irreversible, which keeps the members from electing any other leader if it fails.
         return [*resumable_restores, replace(new_restore, is_irreversible=True if pending_restore else None)]
     except HostError:
         if not resumable_restores:
@@ -119,15 +131,16 @@ def plan_restore(
             drop_description=drop.description,
         )
     abandoned_timelines = [
-        (datetime.fromisoformat(restore.accepted_at), restore.former_timeline or 0)
+        AbandonedTimeline(restore.former_timeline or 0, datetime.fromisoformat(restore.accepted_at))
         for restore in past_restores
         if restore.accepted_at
     ]
     if target == "undo" and not abandoned_timelines:
         raise HostError("nothing was restored here yet, so there is nothing to undo")
-    target_time = (abandoned_timelines[-1][0] if target == "undo" else datetime.fromisoformat(target)).astimezone(UTC)
+    target_time = abandoned_timelines[-1].abandoned_at if target == "undo" else datetime.fromisoformat(target)
+    target_time = target_time.astimezone(UTC)
     # A time before a restore lies on the timeline that the restore has abandoned.
-    timeline = next((timeline for abandoned_at, timeline in abandoned_timelines if abandoned_at >= target_time), 0)
+    timeline = next((number for number, abandoned_at in abandoned_timelines if abandoned_at >= target_time), 0)
     if hosts and not timeline:
         # The timeline must be named. PostgreSQL's search for the latest timeline ends at the first number that is
         # missing from this site's archive, and every number that the other site has used is missing there.
@@ -190,7 +203,7 @@ def find_other_site_timelines(
     """Return the Unix time of the last heartbeat on each timeline that the other site wrote.
 
     Such a timeline was written by none of this site's ``hosts``, and is in ``archived_timelines``, the timelines in
-    the other site's archive. The first test alone is not enough: the host that wrote the timeline may have been
+    the other site's archive. Checking the host alone is not enough: the host that wrote the timeline may have been
     removed from this site since, or may belong to a third site.
     """
     return {
@@ -201,15 +214,12 @@ def find_other_site_timelines(
 
 
 def query_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
-    """Return the last heartbeat of each timeline that led to the current data; [] if there is only one site.
-
-    A heartbeat is a row in which the leader regularly records its timeline, its host and the time (`heartbeat.py`).
-    """
+    """Return the last heartbeat of each timeline that led to the current data; [] if there is only one site."""
     return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS_SQL))
 
 
 def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
-    """Return the saved heartbeats of a server that is down. The last one dates from the start of its timeline."""
+    """Return the heartbeats that were saved to a file when the current timeline began. No server needs to run."""
     path = Path(facts.data, SAVED_HEARTBEATS)
     return parse_heartbeats(run("cat", path).stdout) if path.exists() else []
 
@@ -239,7 +249,7 @@ def query_table_names(facts: MemberFacts, database: str, relations: Iterable[str
 def try_sql(facts: MemberFacts, database: str, sql: str) -> str:
     """Run a statement as the superuser and return the output; "" if it fails."""
     with suppress(HostError):
-        # A checkpoint may take a long time. The command on the operator's machine has its own timeout.
+        # No timeout: a CHECKPOINT may take long, and the command on the operator's machine has its own timeout.
         return psql(facts.bin_dir, ("-p", str(facts.port), "-d", database), sql, FOREVER, session_env(SUPERUSER))
     return ""
 

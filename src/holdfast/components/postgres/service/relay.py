@@ -1,6 +1,6 @@
-"""Add TLS to the sessions of clients that do not support it: relay AUTHORITY PORT:PORT…
+"""Add TLS to the sessions of clients that do not support it: relay CA_FILE PORT:PORT…
 
-AUTHORITY is the file with the CA's certificate. `host/relay.py` accepts the connections and forwards their data; this
+CA_FILE is the file with the CA's certificate. `host/relay.py` accepts the connections and forwards their data; this
 module has only PostgreSQL's handshake.
 """
 
@@ -14,13 +14,14 @@ from holdfast.host.errors import HostError
 SSL_REQUEST, GSSENC_REQUEST = (struct.pack("!II", 8, code) for code in (80877103, 80877104))
 # The server's own size limit for a startup message.
 STARTUP_MAX_BYTES = 10000
-# An authentication request (message type "R") begins with this code if it lists the SASL mechanisms.
-SASL = struct.pack("!I", 10)
+# An authentication request (message type "R") begins with this code if it lists the SASL_AUTH_CODE mechanisms.
+SASL_AUTH_CODE = struct.pack("!I", 10)
 
 
 async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
     """Negotiate TLS on the client's behalf, and forward its startup message. Raises HostError."""
     while (startup := await read_startup_message(client)) in (SSL_REQUEST, GSSENC_REQUEST):
+        # The connection from the client stays unencrypted.
         client.writer.write(b"N")
     await server.send(SSL_REQUEST)
     if await server.readexactly(1) != b"S":
@@ -28,9 +29,10 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
     tls_stream = await server.start_tls()
     tls_stream.writer.write(startup)
     while True:
+        # A message begins with a type byte and a 4-byte length. The length includes those 4 bytes.
         message_type, size_bytes = struct.unpack("!cI", await tls_stream.reader.readexactly(5))
         body = await tls_stream.reader.readexactly(size_bytes - 4)
-        if message_type == b"R" and body.startswith(SASL):
+        if message_type == b"R" and body.startswith(SASL_AUTH_CODE):
             # Remove the mechanism with channel binding. It works only if the client itself uses TLS, and libpq fails
             # if a server offers it on a connection without TLS.
             body = body.replace(b"SCRAM-SHA-256-PLUS\0", b"")

@@ -1,7 +1,8 @@
 """Fetch WAL from the other site's archive, when that site's leader can no longer stream it.
 
-That leader serves the WAL over SQL to the role `rewinder`, which may read all the leader's files anyway.
-This way no host needs the key to the other site's backups, which would also allow a host to delete those backups.
+That leader fetches the WAL from its own archive, and returns it through an SQL function. Only the role `rewinder` may
+call the function. The role gains no new access, because pg_rewind already requires it to read all the leader's files.
+This way no host needs the key to the other site's backups. With that key, a host could also delete those backups.
 """
 
 import base64
@@ -29,6 +30,7 @@ REVOKE ALL ON FUNCTION public.holdfast_segment FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION public.holdfast_segment TO rewinder;
 COMMIT;
 """
+# The COPY statement copies no rows. It only serves to run the shell command that fetches the segment.
 FUNCTION_BODY = """
 BEGIN
     IF name !~ '^[0-9A-F]{{24}}$' THEN RETURN NULL; END IF;

@@ -28,11 +28,11 @@ UNREADABLE_FILE = re.compile(r'FATAL:  could not restore file "(.+)" from archiv
 
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
-    """The extent of the archive before a replay.
+    """The state of the WAL archive before a replay, against which the result of the replay is checked.
 
     - ``segment``: the newest segment of the target's timeline in any repository; "" if it is unknown.
     - ``backup_s``: the earliest Unix time to which the backup can be restored.
-    - ``lineage``: the expected `Lineage` as JSON, for `check_lineage`; "" for no check.
+    - ``lineage``: the history that the restored data must have, as JSON (see `lineage.py`); "" for no check.
     """
 
     segment: str = ""
@@ -65,7 +65,7 @@ def replay_to_target(
         raise HostError(gap_message)
     # PostgreSQL exits if it finds no commit after the target. That happens when nothing has been written since.
     # In that case, replay again, with the last WAL record as the target.
-    if not is_up and not start_server(**stop_at_last_record(log)):
+    if not is_up and not start_server(**last_record_target_settings(log)):
         raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(read_log())}")
     return log
 
@@ -78,20 +78,21 @@ def describe_missing_wal(log: str, archive_end: ArchiveEnd) -> str:
     if "LOG:  recovery stopping " in log:
         return ""
     last_segment = max(FETCHED_SEGMENT.findall(log), default="")
-    end_s = max(parse_last_commit_time(log), archive_end.backup_s)
+    reached_s = max(parse_last_commit_time(log), archive_end.backup_s)
+    has_reached_archive_end = last_segment >= archive_end.segment
     if target := TARGET_TIME.search(log):
-        # A target time may lie after the last commit, so not reaching it is no error by itself. But a target
-        # transaction or LSN must be in the WAL; if the replay does not reach it, WAL is missing.
-        is_complete = last_segment >= archive_end.segment or datetime.fromisoformat(target[1]).timestamp() <= end_s
+        # A target time may lie after the last commit, so failing to reach that time is not an error by itself.
+        is_complete = has_reached_archive_end or datetime.fromisoformat(target[1]).timestamp() <= reached_s
     else:
-        is_complete = last_segment >= archive_end.segment and ENDED_TOO_EARLY not in log
+        # A target transaction or LSN must be in the WAL. If the replay does not reach it, WAL is missing.
+        is_complete = has_reached_archive_end and ENDED_TOO_EARLY not in log
     if is_complete:
         return ""
-    remedy = f"--to '{datetime.fromtimestamp(end_s, UTC)}' restores everything before the gap"
+    remedy = f"--to '{datetime.fromtimestamp(reached_s, UTC)}' restores everything before the gap"
     return f"no reachable repository has the WAL after segment {last_segment}: {remedy}"
 
 
-def stop_at_last_record(log: str) -> dict[str, str]:
+def last_record_target_settings(log: str) -> dict[str, str]:
     """Return the settings that end a second replay where the first ran out of WAL. Raises HostError.
 
     ``log`` is the log of the first replay. Without a recovery target, the second replay could end at another point,
@@ -99,9 +100,8 @@ def stop_at_last_record(log: str) -> dict[str, str]:
     """
     if not (match := LAST_RECORD.search(log)):
         raise HostError(f"no WAL was replayed: {describe_exit(log)}")
-    # Once one recovery target is set, the server rejects any other recovery_target parameter, even an empty one.
-    # Patroni writes all these parameters into a replica's configuration. So they are overridden here, before the
-    # LSN is set.
+    # Patroni writes all recovery_target parameters into a replica's configuration, so they must be overridden. The
+    # order matters: once the LSN is set, the server rejects any other of these parameters, even with an empty value.
     empty_targets = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
     return empty_targets | {"recovery_target_lsn": match[1]}
 
@@ -113,16 +113,17 @@ def increase_prepared_limit(log: str) -> dict[str, str]:
     current value are then too low for the WAL in between.
     """
     match = TOO_MANY_PREPARED.search(log)
-    return {"max_prepared_transactions": str(2 * int(match[1]) or 1)} if match else {}
+    return {"max_prepared_transactions": str(max(2 * int(match[1]), 1))} if match else {}
 
 
 def describe_replay_failure(log: str) -> str:
     """Return why a replay has failed."""
     if not (match := UNREADABLE_FILE.search(log)):
         return describe_exit(log)
-    last_error = "".join(re.findall(r"ERROR: (.+)", log[: match.start()])[-1:])
+    earlier_errors = re.findall(r"ERROR: (.+)", log[: match.start()])
+    last_error = earlier_errors[-1] if earlier_errors else "it gave no reason"
     remedy = "try again, or remove that file from the repository if it is damaged"
-    return f"a repository failed to deliver {match[1]} ({last_error or 'it gave no reason'}): {remedy}"
+    return f"a repository failed to deliver {match[1]} ({last_error}): {remedy}"
 
 
 def parse_last_commit_time(log: str) -> float:

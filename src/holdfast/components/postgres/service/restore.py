@@ -5,7 +5,10 @@ restore RECORD  restores the data on this member, which then leads; the others f
 undo RECORD     cancels an unfinished restore: the former leader leads again, with all its data
 
 RECORD is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it
-before it starts. So any host may be cut off, lose power or come back during the restore.
+before it starts. The restore is therefore safe even if hosts are cut off, lose power or come back meanwhile.
+
+*Former* data is the data from before the restore. A restore is *accepted* once the dcs records that the cluster
+continues with the restored data.
 """
 
 import json
@@ -35,7 +38,7 @@ from .sessions import run
 
 # The private folder for the server's socket and log during a restore.
 PRIVATE_DIR = Path("/run/postgres-restore")
-# Patroni's keys that describe the former data. `initialize`, `config` and `history` remain valid.
+# Patroni's dcs keys that a restore makes obsolete. Its keys `initialize`, `config` and `history` remain valid.
 OUTDATED_KEYS = ("leader", "status", "sync", "failover", "failsafe")
 # How long commits wait for a replica to receive the restored data. Rebuilding a replica may take hours.
 REPLICA_TIMEOUT_S = 60.0
@@ -73,11 +76,12 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     identity_of = attrgetter("target_args", "former_leader", "former_timeline")
     if not pending_record or identity_of(pending_record) != identity_of(record):
         dcs.change({RESTORE: record.as_text()})
+    # When the unit starts again, `start.py` finds the record, writes the hold file, and keeps Patroni from starting.
     hold_file = Path(facts.hold_file)
     hold_file.unlink(missing_ok=True)
     commands.systemctl("restart", "--no-block", facts.unit).stdout_or_raise()
     wait_until("this member to stop", hold_file.exists, STOP_TIMEOUT_S)
-    # Patroni leaves the server running while failover is paused.
+    # Stop the server explicitly, because a stopping Patroni leaves it running while failover is paused.
     stop_server(facts)
     try:
         # Archive the last WAL, which --undo needs. Skip that if an earlier attempt has set the data aside: its WAL
@@ -167,7 +171,7 @@ def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
 
 
 def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
-    """Set this member's data aside for a rollback. That is unnecessary if another member was the leader.
+    """Set this member's data aside for a rollback, unless another member was the leader and still has that data.
 
     Returns the updated record. Raises HostError.
     """
@@ -209,7 +213,7 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
 def read_timeline_on_disk(data: Path) -> int:
     """Return the newest timeline in the former data's history files; 0 if there are none.
 
-    It stands in for the former timeline if no server was running to report that timeline.
+    The result is used as the former timeline if no server was running to report that timeline.
     """
     folders = (data, *former_data.list_former_data(data))
     history_files = (path for folder in folders for path in folder.glob("pg_wal/????????.history"))
@@ -224,11 +228,11 @@ def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> d
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not record.is_only_member:
         # In strict mode, commits wait until a replica has the restored data too. The marker file keeps the earlier
-        # value of that setting. Root must not write the file, because the owner of the folder could have put a
-        # symbolic link there.
+        # value of that setting. The file is written as the server's user, not as root, because that user owns the
+        # folder and could have put a symbolic link there.
         run("tee", facts.strict_marker, stdin_text=json.dumps({STRICT_KEY: config.get(STRICT_KEY)})).stdout_or_raise()
         config[STRICT_KEY] = True
-    # The dcs must not refer to data or a marker that a power cut could still lose.
+    # Flush before the dcs records the restore. Otherwise a power cut could lose data that the dcs says is in place.
     files.flush(Path(facts.data), Path(facts.strict_marker).parent)
     return build_acceptance_keys(facts.name, record, config, dcs.past_restores())
 
@@ -288,8 +292,8 @@ def roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
     if former_data.list_former_data(Path(facts.data)):
         stop_server(facts)
-        # `start.py` would move the former data back too, but it would first wait for space on a disk that the restore
-        # has filled.
+        # Move the former data back now. `start.py` does so only after waiting for free disk space, and the restore
+        # may have filled the disk.
         former_data.settle_former_data(Path(facts.data), dcs)
     if not record.former_leader:
         if record.is_irreversible:

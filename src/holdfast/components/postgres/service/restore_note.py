@@ -1,4 +1,4 @@
-"""The record of a restore in the dcs, and the rule by which members wait for the restore."""
+"""The record of a restore, which is stored in the dcs and tells each member whether it may start."""
 
 import json
 from dataclasses import dataclass
@@ -31,7 +31,7 @@ class RestoreRecord:
     - ``requested_target``: the recovery target as the operator gave it.
     - ``target_args``, ``timeline``: the recovery target, as arguments for the program that restores backups.
     - ``target_time``: the time of the recovery target, if it has one.
-    - ``drop_description``: what was dropped, if the target is the moment before a drop.
+    - ``drop_description``: the dropped table or database, if the target is the moment just before a DROP.
     - ``planned_at``: when the target was determined.
     - ``fork_line``: for a restore from another site's backups, the last line of this site's history file of
       ``timeline``. That line records where the timeline began.
@@ -46,9 +46,10 @@ class RestoreRecord:
 
     `restore.py` adds:
 
-    - ``next_leader``: the member that has the right data, and must start first.
+    - ``next_leader``: the member that must start first, because it has the data with which the cluster continues.
     - ``accepted_at``: when the cluster accepted the restored data, and abandoned the former timeline.
-    - ``is_irreversible``: a member has lost its former data, so the members must not simply elect a leader again.
+    - ``is_irreversible``: a member has lost its former data. If the restore fails, the members must stay stopped,
+      because an election could choose that member.
     """
 
     requested_target: str = ""
@@ -69,7 +70,7 @@ class RestoreRecord:
     is_irreversible: bool | None = None
 
     def as_data(self) -> dict[str, object]:
-        """Return the record as a dict for JSON. Fields that are None are omitted, because readers test for keys."""
+        """Return the record as a dict for JSON. Fields that are None are omitted: a missing key means "unknown"."""
         return {key: value for key, value in records.dump(self).items() if value is not None}
 
     def as_text(self) -> str:

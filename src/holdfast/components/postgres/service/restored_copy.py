@@ -1,4 +1,4 @@
-"""postgres-copy: runs a backup that was restored into a folder of its own, beside production.
+"""postgres-copy: runs a second PostgreSQL server, the *copy*, on a backup that was restored into FOLDER.
 
 postgres-copy check FOLDER [DATABASE QUERY]...   the restore test: reads everything, and prints a summary as JSON
 postgres-copy start FOLDER                       starts the copy for users on this host, and prints its URL
@@ -41,7 +41,7 @@ from .sessions import (
     sql,
 )
 
-RUNTIME = Path("/run/postgresql")
+RUNTIME_DIR = Path("/run/postgresql")
 # These settings override the copy's own configuration files. They keep the copy from replicating from any server, and
 # keep its WAL out of production's archive.
 COPY_SETTINGS = {
@@ -61,13 +61,15 @@ LOW_RESOURCE_SETTINGS = {
     "max_connections": "20",
     "fsync": "off",
     "jit": "off",
+    # In the backup, the next three are sized for the leader's host.
+    "work_mem": "4MB",
+    "maintenance_work_mem": "64MB",
+    "max_wal_size": "1GB",
 }
-# These are overridden too, because their values in the backup were sized for the leader's host.
-LOW_RESOURCE_SETTINGS |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
 # pg_hba for interactive use: the superuser needs no password, all other roles need their production password.
 HBA_INTERACTIVE = "local all postgres peer\nlocal all all scram-sha-256\n"
 # pg_hba and pg_ident for all other uses: only this program can connect, and it may do so as any role.
-HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n"
+HBA_PRIVATE, IDENT_MAP = "local all all peer map=anybody\n", "anybody postgres all\n"
 STOP_TIMEOUT_S = 300
 # A user's query fails the restore test if its first line of output is one of these.
 FALSE_OUTPUTS = ("", "0", "f")
@@ -75,7 +77,8 @@ FALSE_OUTPUTS = ("", "0", "f")
 READER_ROLE = "holdfast_reader"
 # The dump is for a staging database, which runs no scheduled jobs and cannot create pg_cron.
 EXCLUDE_CRON = "--exclude-extension=pg_cron"
-# A database's owner can disallow connections. The restore test would then skip that database, or fail.
+# Allows connections to all databases again. An owner can disallow them, and the restore test would then skip that
+# database, or fail. A connection limit of -2 marks a database whose DROP was interrupted.
 REOPEN_DATABASES_SQL = r"""SET synchronous_commit = local;
 SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true CONNECTION LIMIT -1', datname) FROM pg_database
 WHERE datname <> 'template0' AND datconnlimit <> -2 AND (NOT datallowconn OR datconnlimit >= 0) \gexec"""
@@ -94,7 +97,8 @@ def main(verb: str, folder: str, *args: str) -> None:
     data = Path(folder)
     become_data_owner(data)
     if verb == "check":
-        print(records.to_json(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
+        query_by_database = dict(zip(args[::2], args[1::2], strict=True))
+        print(records.to_json(verify(data, query_by_database)))
     elif verb == "start":
         start(data)
         print(f"postgresql:///postgres?host={socket_folder(data)}")
@@ -118,7 +122,7 @@ def become_data_owner(data: Path) -> None:
 
 def socket_folder(data: Path) -> Path:
     """Return the folder of the copy's socket."""
-    return RUNTIME / data.name
+    return RUNTIME_DIR / data.name
 
 
 # The server
@@ -141,7 +145,7 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     folder.mkdir(mode=0o755, exist_ok=True)
     hba_file, ident_file, log_file = folder / "entry.conf", folder / "names.conf", folder / "log"
     hba_file.write_text(hba)
-    ident_file.write_text(IDENT)
+    ident_file.write_text(IDENT_MAP)
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
     settings = COPY_SETTINGS | LOW_RESOURCE_SETTINGS | paths
     archive_end = take_archive_end(data)

@@ -28,7 +28,8 @@ from .sessions import member_sql
 # as lib/pq for Go) refuse fewer.
 ITERATIONS = 4096
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
-# The role and the functions that pg_rewind uses. Patroni grants access to them only if its bootstrap completes.
+# The role and the functions that pg_rewind uses. This program grants the role access to the functions, because
+# Patroni does so only if its bootstrap completes.
 REWINDER = "rewinder"
 REWIND_FUNCTIONS = [
     "pg_ls_dir(text, boolean, boolean)",
@@ -54,6 +55,7 @@ STAND_IN_SUFFIX = "-rotation"
 class Role:
     """The desired state of a role.
 
+    - ``attributes``: the options of CREATE ROLE, such as LOGIN.
     - ``database``: the database that the role owns; "" for none.
     - ``acts_as``: for a stand-in, the role that its sessions act as.
     - ``connection_limit``: the maximum number of its sessions; -1 for no limit.
@@ -122,8 +124,8 @@ def make_verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> s
     salted_password = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations)
     stored_key = hashlib.sha256(hmac.digest(salted_password, b"Client Key", "sha256")).digest()
     server_key = hmac.digest(salted_password, b"Server Key", "sha256")
-    parts = [base64.b64encode(part).decode() for part in (salt, stored_key, server_key)]
-    return f"SCRAM-SHA-256${iterations}:{parts[0]}${parts[1]}:{parts[2]}"
+    salt_b64, stored_b64, server_b64 = (base64.b64encode(part).decode() for part in (salt, stored_key, server_key))
+    return f"SCRAM-SHA-256${iterations}:{salt_b64}${stored_b64}:{server_b64}"
 
 
 def matches_verifier(password: str, stored_verifier: str) -> bool:
@@ -192,7 +194,8 @@ def build_stand_in_sql(stand_in: str, original: str) -> str:
     stand_in_oid, original_oid = (
         f"{quote_literal(quote_identifier(role_name))}::regrole" for role_name in (stand_in, original)
     )
-    # Settings such as search_path are not inherited, and no statement copies them.
+    # A role's settings, such as search_path, are not inherited. SQL has no command to copy them, so their rows in the
+    # system catalogue are copied.
     return f"""GRANT {quote_identifier(original)} TO {quote_identifier(stand_in)};
         INSERT INTO pg_db_role_setting
             SELECT setdatabase, {stand_in_oid}, setconfig FROM pg_db_role_setting WHERE setrole = {original_oid};
@@ -202,7 +205,9 @@ def build_stand_in_sql(stand_in: str, original: str) -> str:
 def build_stand_in_removal_sql(original: str, catalogue: Catalogue) -> str:
     """Return SQL that drops the stand-in of the role ``original``, after ending the stand-in's sessions."""
     stand_in = original + STAND_IN_SUFFIX
-    return f"""\\connect {quote_identifier(original if original in catalogue.database_owners else "postgres")}
+    # An application's database has the same name as its role.
+    database = original if original in catalogue.database_owners else "postgres"
+    return f"""\\connect {quote_identifier(database)}
         SET search_path = pg_catalog;
         SET ROLE NONE;
         SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {quote_literal(stand_in)};
@@ -244,10 +249,10 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
     The flag is set for the roles that replicas log in as, which are those without a database. While such a role is
     missing or has an outdated password, no replica can connect, so the commit would wait forever.
     """
-    database_owners = {role.name for role in roles if role.database}
+    owner_names = {role.name for role in roles if role.database}
     changes = []
     for role in roles:
-        is_used_by_replicas = not role.database and role.acts_as not in database_owners
+        is_used_by_replicas = not role.database and role.acts_as not in owner_names
         changes += [(statement, is_used_by_replicas) for statement in plan_role_statements(role, catalogue)]
     for original in list_roles_with_obsolete_stand_in(roles, catalogue):
         changes.append((build_stand_in_removal_sql(original, catalogue), False))

@@ -1,7 +1,7 @@
 """Run psql and PostgreSQL's other programs on this host, as the server's system user.
 
 A database's owner controls the code in its tables, views, defaults and checks. Such code must never run as the
-superuser. So the sessions that run a user's query or load data log in as the owner, and cannot switch to another
+superuser. So a session that runs a user's query, or loads data, logs in as the owner and cannot switch to another
 role. The superuser calls only PostgreSQL's own functions and operators.
 """
 
@@ -19,7 +19,7 @@ SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
 # Selects the databases that accept connections. An interrupted DROP DATABASE leaves a connection limit of -2.
 CONNECTABLE = "datallowconn AND datconnlimit <> -2"
-# Templates are recognised by name, because the owner of any database can set datistemplate.
+# Excludes the template databases. They are recognised by name, because any database's owner can set datistemplate.
 NO_TEMPLATE = "datname NOT IN ('template0', 'template1')"
 # The timeout of a command whose work does not grow with the data. It allows for a busy host.
 COMMAND_TIMEOUT_S = 120.0
@@ -37,7 +37,7 @@ def run(
     env: Mapping[str, str] | None = None,
 ) -> commands.Result:
     """Run a command as the server's system user; ``env`` is added to the current environment."""
-    # That user may not have access to the current directory.
+    # The command runs in /, because that user may not have access to the current directory.
     result = commands.run(
         as_postgres(*argv), timeout_s, stdin_data=stdin_text, env={**os.environ, **(env or {})}, cwd="/"
     )
@@ -57,7 +57,7 @@ def psql(
     ``values`` become psql variables, which the statements use as :'literal', :"identifier" or :verbatim.
     """
     variables = [f"-v{name}={value}" for name, value in values.items()]
-    # Not /usr/bin/psql: Debian's wrapper, in Perl, takes ten times as long to start.
+    # Avoid /usr/bin/psql, which is Debian's wrapper script and takes ten times as long to start.
     argv = (f"{bin_dir}/psql", *PSQL_OPTIONS, *connection_args, *variables, "-f", "-")
     return run(*argv, timeout_s=timeout_s, stdin_text=text, env=env).stdout_or_raise().strip()
 
@@ -78,7 +78,7 @@ def find_bin_dir(data: Path) -> str:
 
 def run_pg_tool(data: Path, name: str, *args: str) -> str:
     """Run one of PostgreSQL's programs and return its stdout. Raises HostError."""
-    # The duration of dumps and checks grows with the data, so only the enclosing systemd unit can end them.
+    # No timeout here, because dumps and checks take longer with more data. The calling systemd unit limits them.
     result = run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER))
     return result.stdout_or_raise().strip()
 
@@ -109,8 +109,9 @@ def list_databases(data: Path) -> list[str]:
 def dump_options(data: Path, database: str) -> tuple[str, ...]:
     """Return the options by which pg_dump reads a database in that database's own encoding.
 
-    Text in SQL_ASCII need not be valid UTF8, so converting it could fail. The database's encoding is safe to use: the
-    owner cannot change it, and no server encoding can hide a quote inside a multibyte character.
+    Converting to UTF8 could fail, because a SQL_ASCII database may hold any bytes. Using the database's encoding does
+    not allow SQL injection: the owner cannot change it, and no server encoding uses the byte of a quote as part of
+    a multibyte character.
     """
     return *connection_options(data), "-d", database, f"--encoding={sql(data, database, 'SHOW server_encoding')}"
 

@@ -1,13 +1,15 @@
-"""A member of a database with two sites: postgres-tool site FACTS SETTINGS VERB
+"""Keep a database member in the right role when there are two sites: postgres-tool site FACTS SETTINGS VERB
 
-run              reconciles Patroni's ``standby_cluster`` with the term, and reports to the other site
+run              keeps Patroni's ``standby_cluster`` setting in line with which site is in charge, and reports this
+                 member's state to the other site
 prepare          before Patroni starts: waits until the site in charge is known; if that is the other site, fences
                  this one
 clone            for Patroni: takes a base backup from the other site
 fetch NAME PATH  for PostgreSQL: gets a WAL segment that the other site has only in its archive
 
-The *term* says which site is in charge (`model/site_state.py`). A *fenced* site neither accepts writes nor follows
-any server. The *writer* is the member that accepts writes.
+A *term* is a numbered period in which one site is *in charge*, that is, may accept writes (`model/site_state.py`).
+``term.lost`` means that the operator has declared the other site lost. A *fenced* site neither accepts writes nor
+follows any server. The *writer* is the member that accepts writes.
 """
 
 import json
@@ -47,7 +49,7 @@ IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
 # How long replicas wait for their leader to stop cleanly. After that they set the fence themselves, and Patroni stops
 # the leader with an immediate shutdown.
 CLEAN_STOP_TIMEOUT_S = 30.0
-# This must be shorter than the start timeout of Patroni's unit.
+# How long the verb `prepare` waits. It must be shorter than the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
 # A diverged server is left alone for this long after its start, because Patroni may be about to rewind it.
 REWIND_AFTER_S = 25.0
@@ -103,7 +105,7 @@ def build_standby_config(member: SiteMember, host: str) -> Config:
 
 
 def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
-    """Take the next step that the term requires; return whether this member is fenced.
+    """Take the next step towards the role that the current term gives this site; return whether the member is fenced.
 
     ``own_report`` is None while the server is down. ``waited_s`` is the time since this member learnt of the term.
     """
@@ -131,8 +133,8 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
             if not own_report.is_following and standby.has_diverged(own_report, remote_reports[writer]):
                 stop_for_rewind(facts)
         if not leader:
-            # The key `status` holds the WAL position of this site's last leader. Rewound members would seem too far
-            # behind that position to be elected.
+            # Delete the dcs key `status`, which holds the WAL position of this site's last leader. Otherwise rewound
+            # members would seem too far behind that position to be elected.
             Dcs(facts).change({}, delete=["status"])
         return True
     # If this member holds the leader key, it may be in the middle of a promotion. It counts as fenced only once
@@ -158,7 +160,7 @@ def stop_cleanly(facts: MemberFacts) -> None:
 
     Patroni 4.0 would demote the leader with an immediate shutdown, as in a crash.
     """
-    # Errors are harmless: the fence comes next, and the other site waits for all WAL in any case.
+    # Errors are harmless: the caller fences this site next, and the other site waits for all WAL in any case.
     with suppress(HostError, OSError):
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
         # Make Patroni's loop run now, so that it does not run in the middle of the stop.
@@ -204,7 +206,7 @@ def stop_for_rewind(facts: MemberFacts) -> None:
 
 
 def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
-    """Take one step and publish this member's report. Raises one of `RECONCILE_ERRORS`.
+    """Run `reconcile_step`, and publish this member's report. Raises one of `RECONCILE_ERRORS`.
 
     Returns whether the member accepts writes.
     """
@@ -225,7 +227,7 @@ def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
 
 def reconcile_forever(member: SiteMember) -> None:
     """Run the daemon's main loop."""
-    term, term_started_s, due_s = None, 0.0, 0.0
+    term, term_started_s, next_step_s = None, 0.0, 0.0
     last_error, is_function_installed = "", False
     for _ in polls(FOREVER, FAST_INTERVAL_S):
         now = time.monotonic()
@@ -236,9 +238,9 @@ def reconcile_forever(member: SiteMember) -> None:
             hosts_in_charge = member.local_hosts if view.term.site == member.site else member.remote_addresses
             has_writer = standby.find_writer(view.term, view.reports(member.layer, hosts_in_charge))
             is_switching = now - term_started_s < FAST_PERIOD_S and not has_writer
-            if is_switching or now >= due_s:
+            if is_switching or now >= next_step_s:
                 # Half an interval is subtracted, so that a poll that comes slightly early does not skip the step.
-                due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
+                next_step_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
                 accepts_writes = reconcile(member, view, now - term_started_s)
                 if accepts_writes and member.fetch_command and not is_function_installed:
                     remote_archive.install_segment_function(member.facts, member.fetch_command)
@@ -250,7 +252,7 @@ def reconcile_forever(member: SiteMember) -> None:
                 last_error = str(error)
 
 
-def is_prepared(member: SiteMember) -> bool:
+def may_start_patroni(member: SiteMember) -> bool:
     """Return whether Patroni may start, because this site is either in charge or a standby cluster.
 
     If neither holds and the other site is in charge, this function fences this site. Without the fence, a new site
@@ -286,7 +288,7 @@ def clone(member: SiteMember) -> None:
 def fetch(member: SiteMember, name: str, path: Path) -> bool:
     """Fetch a segment that the other site's writer can no longer stream; return False for any other file.
 
-    A site switch waits for this command, so other files are refused without asking the other site.
+    Other files are refused at once, without asking the other site, because a slow answer would delay a site switch.
     Raises one of `RECONCILE_ERRORS`.
     """
     view = sites.read_view()
@@ -309,9 +311,9 @@ def main(facts_path: str, settings_path: str, verb: str, *args: str) -> None:
     settings = read_config_files([settings_path]) | {"facts": records.dump(read_facts(facts_path))}
     member = records.load(SiteMember, settings)
     if verb == "prepare":
-        wait_until("a report of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
+        wait_until("a report of which site is in charge", lambda: may_start_patroni(member), PREPARE_TIMEOUT_S)
     elif verb == "fetch":
-        sys.exit(not fetch(member, args[0], Path(args[1])))
+        sys.exit(0 if fetch(member, args[0], Path(args[1])) else 1)
     else:
         {"run": reconcile_forever, "clone": clone}[verb](member)
 

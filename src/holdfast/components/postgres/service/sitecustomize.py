@@ -4,7 +4,7 @@ The patches rely on Patroni's private names, which an update may change, so each
 An incompatible patch is skipped: Patroni starts without it, and `holdfast status` shows the consequence.
 
 If one of `SAFETY_PATCHES` is skipped, the member is degraded, which stops `holdfast host patch`. The unsafe
-operation is then prevented in another way:
+operation that the patch guards against is then prevented in another way:
 
 - Without `restrict_first_election`, the script postgres-leads refuses a promotion while the dcs is empty.
 - Without `tag_member`, the routers send the member no reads.
@@ -58,8 +58,9 @@ def find_dcs_client_class() -> Any:
 def skip_dcs_version() -> None:
     """Give Patroni the path of the dcs gateway, so that it skips version detection.
 
-    Patroni would request the cluster version, which a new dcs cannot report until each of its members has been up
-    once. The path cannot be configured, because Patroni's client overrides that option of the underlying library.
+    The gateway is the HTTP API of the dcs. To find its path, Patroni would request the cluster version, which a new
+    dcs cannot report until each of its members has been up once. The path cannot be configured, because Patroni's
+    client overrides that option of the underlying library.
     """
     client, gateway = find_dcs_client_class(), os.environ["DCS_GATEWAY"]
     require_method(
@@ -77,8 +78,8 @@ def reload_certificates() -> None:
     """Make the API notice a new CA for client certificates when it reloads.
 
     Unpatched, Patroni checks only whether its own certificate is new, and it skips even that check if its
-    configuration has changed too. Patroni would notice if the CA file had a new name. But it cannot be renamed for
-    each new CA, because a Design does not know when the CA changes.
+    configuration has changed too. Giving each new CA a new file name would also work, but Holdfast generates
+    Patroni's configuration without knowing when the CA changes.
     """
     server = import_module("patroni.api").RestApiServer
     require_method(server, "get_certificate_serial_number", uses=("_RestApiServer__ssl_options",))
@@ -96,6 +97,7 @@ def reload_certificates() -> None:
             self.reload_local_certificate()
         reload_config(self, config)
 
+    # Patroni detects a change by comparing serial numbers. The contents of both files now take that number's place.
     server.get_certificate_serial_number, server.reload_config = read_certificates, reload
 
 
@@ -132,6 +134,7 @@ def adopt_quorum_term(client: Any) -> None:
     """Lower the client's Raft term if a linearizable read, which only a quorum answers, returns a lower one."""
     # Note the known term before the read. An election during the request could raise it, and the response's lower
     # term would then wrongly suggest a loss of data.
+    # Any key can be read, because only the response's header is used. "AA==" is a zero byte in Base64.
     known_term, request_body = client._raft_term, json.dumps({"key": "AA==", "serializable": False})
     for dcs_url in client.machines_cache:
         with suppress(Exception):
@@ -171,6 +174,7 @@ def restrict_first_election() -> None:
         return bool(original_check(self))
 
     ha.is_healthiest_node = is_healthiest_node
+    # This file tells the script postgres-leads that the patch is active.
     Path(os.environ["GUARDED_FILE"]).touch()
 
 
@@ -201,8 +205,9 @@ def tag_member() -> None:
 
     - ``readable``: routers may send reads to this replica. It must have caught up once since it started; a small lag
       in bytes is not enough, because even last week's disk snapshot can be within the permitted lag.
-    - ``corrupt``: this member has had a checksum failure, and loses every tie in an election. It does not get
-      ``nofailover``, because it must still vote, and must win if it alone has the last commits.
+    - ``corrupt``: this member has had a checksum failure. It gets a lower ``failover_priority``, so it loses every
+      tie in an election. It does not get ``nofailover``, because it must still vote, and must win if it alone has
+      the last commits.
 
     Patroni's own way to change tags, editing that file and reloading, is too slow: after a restart of the server, the
     old tag would let reads through until the reload.
@@ -262,6 +267,7 @@ def apply_patches() -> None:
             Path(os.environ["UNPATCHED_FILE"]).write_text(json.dumps(report) + "\n")
 
 
+# Keep the processes that Patroni starts from loading this module.
 os.environ.pop("PYTHONPATH", None)
 # Skip other programs that have this module on their path: patching would delay their start by a third of a second.
 if any(argument.endswith("/patroni") for argument in sys.orig_argv):

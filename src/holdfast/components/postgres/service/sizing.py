@@ -24,22 +24,25 @@ def _floor_power_of_two(number: int) -> int:
 def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
     """Return how much WAL replication slots may retain: at most a third of the space available to WAL.
 
-    The rest is for the tables, and for the WAL written until the next checkpoint drops a slot that exceeds the limit.
+    The rest is left for the tables and for further WAL: PostgreSQL enforces the limit only at the next checkpoint.
     """
     return max(MIN_SLOT_LIMIT_MB, _floor_power_of_two((wal_bytes + free_bytes) // MIB // 3))
 
 
 def wal_size_mb(wal_bytes: int, free_bytes: int) -> int:
-    """Return ``max_wal_size``: less than usual on a small disk, more on a large one."""
-    large_disk_mb = max(USUAL_WAL_MB, _floor_power_of_two((wal_bytes + free_bytes) // MIB // 16))
-    return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), large_disk_mb, MAX_WAL_MB))
+    """Return ``max_wal_size``: `USUAL_WAL_MB`, or a sixteenth of the space available to WAL if that is more.
+
+    On a small disk, the size is reduced to `slot_limit_mb`. It always lies between `MIN_WAL_MB` and `MAX_WAL_MB`.
+    """
+    preferred_mb = max(USUAL_WAL_MB, _floor_power_of_two((wal_bytes + free_bytes) // MIB // 16))
+    return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), preferred_mb, MAX_WAL_MB))
 
 
 def temp_limit_mb(free_bytes: int) -> int:
     """Return the limit for one process's temporary files.
 
-    The limit is a quarter of the free space, because a parallel query has three processes. It is capped at
-    `USUAL_TEMP_LIMIT_MB`, or at an eighth of the free space if that is more.
+    The limit is `USUAL_TEMP_LIMIT_MB`, or an eighth of the free space if that is more. On a small disk, it is reduced
+    to a quarter of the free space, so that the three processes of a parallel query cannot fill the disk.
     """
     quarter_mb = _floor_power_of_two(max(free_bytes // MIB // 4, MIN_TEMP_LIMIT_MB))
     return min(quarter_mb, max(USUAL_TEMP_LIMIT_MB, quarter_mb // 2))
@@ -63,8 +66,8 @@ def write_local_config(facts: MemberFacts) -> None:
     Unlike the other parameters, ``shared_buffers`` is not set by ALTER SYSTEM, because a clone or a restore could
     then carry the value to a host with less memory.
     """
-    # A facts file from Holdfast 1.0.0 does not name Patroni's configuration file. That version's systemd unit does
-    # not use the folder either.
+    # Settings written by Holdfast 1.0.0 lack ``patroni_file``. Nothing needs to be done then, because that version's
+    # systemd unit does not use the folder.
     if not facts.patroni_file:
         return
     folder = Path(facts.runtime_dir, "config")

@@ -1,7 +1,9 @@
 """The rules by which a database with two sites decides when a site may write, and whom it follows.
 
-A *term* is a period in which one site is in charge. A member is *fenced* once it can accept no more writes. These
-functions do no input or output, so that `test_sites_model.py` can check them in every order of events.
+A *term* is a period in which one site is in charge. A member is *fenced* once it can accept no more writes. Every
+member publishes a `Report` of its state; the report's ``position`` is the member's timeline and LSN.
+
+These functions do no input or output, so that `test_sites_model.py` can check them in every order of events.
 """
 
 from collections.abc import Collection, Mapping
@@ -25,7 +27,7 @@ class History:
     """The history of a member's WAL, which is sent as the ``details`` of its report.
 
     - ``system_id``: the database's system identifier.
-    - ``authors``: for each timeline, the host that wrote it, according to the heartbeats (`heartbeat.py`).
+    - ``authors``: for each timeline, the host that wrote it. Each leader records that in a table (`heartbeat.py`).
     - ``forks``: for each timeline, its parent timeline and the LSN at which it forked off.
     - ``oldest_lsn``: the first LSN that the member can still stream.
     """
@@ -78,7 +80,7 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
 
     Patroni and pg_rewind assume that equal numbers mean equal histories, but during a partition each site numbers its
     own timelines. Two timelines with the same number collide if they began at different LSNs, or if different hosts
-    wrote their heartbeats.
+    wrote them.
     """
     own_history, other_history = parse_history(own_report), parse_history(other_report)
     pairs = ((own_history.forks, other_history.forks), (own_history.authors, other_history.authors))
@@ -91,13 +93,14 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
 
 def lacks_wal(own_report: Report, other_report: Report) -> bool:
     """Return whether this member needs WAL that the other member can no longer stream."""
-    return not own_report.is_following and own_report.position[1] < parse_history(other_report).oldest_lsn
+    _, own_lsn = own_report.position
+    return not own_report.is_following and own_lsn < parse_history(other_report).oldest_lsn
 
 
 def has_diverged(own_report: Report, other_report: Report) -> bool:
     """Return whether this member has replayed WAL that is not in the other member's history."""
-    (timeline, lsn) = own_report.position
-    other_timeline = other_report.position[0]
+    timeline, lsn = own_report.position
+    other_timeline, _ = other_report.position
     forks = parse_history(other_report).forks
     # Follow the other member's history backwards, to the point where it left this member's timeline.
     while other_timeline > timeline and str(other_timeline) in forks:
@@ -126,7 +129,8 @@ class CatchUp:
         Returns False if the member needs a rewind. A rewound server cannot start without the WAL before the fork,
         which is not in the other site's archive.
         """
-        gap_bytes = parse_history(writer_report).oldest_lsn - own_report.position[1]
+        _, own_lsn = own_report.position
+        gap_bytes = parse_history(writer_report).oldest_lsn - own_lsn
         if gap_bytes <= 0 or has_diverged(own_report, writer_report):
             self.smallest_gap_bytes = 0
             return False

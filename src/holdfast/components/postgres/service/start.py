@@ -5,8 +5,8 @@ The program does the following, in this order:
 - It removes a stale postmaster.pid. After a power cut another process may have that PID, and PostgreSQL would refuse
   to start.
 - It waits while the disk is full, because a rewind would fail.
-- It disables a data directory whose rewind was interrupted, because it may have wrong pages. The member is then
-  rebuilt.
+- It disables a data directory whose rewind was interrupted, because the data may be inconsistent. The member is
+  then rebuilt.
 - It waits during a restore, so that no member starts with the data that is being replaced. It then deletes the data
   that the restore has set aside, or puts it back.
 - It removes the remains of an interrupted bootstrap. The other members would otherwise wait forever for that
@@ -14,8 +14,8 @@ The program does the following, in this order:
 - It holds back a former leader whose disk was reverted to an earlier state, until another member leads. The former
   leader is then rebuilt.
 - It writes this host's ``shared_buffers``.
-- It sets VARIABLE in Patroni's environment file to the dcs members (HOST:PORT…). One that answers is put first,
-  because a starting Patroni contacts only the first one.
+- It sets VARIABLE in Patroni's environment file to the list of dcs members (HOST:PORT…). A member that answers is
+  put first, because a starting Patroni contacts only the first one.
 """
 
 import json
@@ -99,11 +99,12 @@ def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> 
     if "standby_cluster" in keys.get(CONFIG, {}):
         return 0
     if (leader or keys.get("sync", {}).get("leader")) == facts.name:
+        # This member is still the last leader. "optime" is Patroni's name for the leader's last reported LSN.
         return int(keys.get("status", {}).get("optime", 0))
     if not control.was_primary:
         return 0
-    forks: dict[int, int] = {timeline: lsn for timeline, lsn, *_ in keys.get("history", ())}
-    return forks.get(control.timeline, None if leader else 0)
+    end_lsn_by_timeline: dict[int, int] = {timeline: lsn for timeline, lsn, *_ in keys.get("history", ())}
+    return end_lsn_by_timeline.get(control.timeline, None if leader else 0)
 
 
 def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
@@ -137,19 +138,19 @@ def wait_for_restore(facts: MemberFacts, dcs: Dcs, deadline: float) -> None:
 def may_start(facts: MemberFacts, dcs: Dcs) -> bool:
     """Return whether this member may start now.
 
-    False while the dcs does not answer: Patroni could do nothing without it either.
+    Returns False while the dcs does not answer. That delays nothing, because Patroni cannot work without the dcs.
     """
     try:
         restore = dcs.pending_restore()
         if restore and restore.must_wait(facts.name, dcs.leader()):
-            # Write the hold file, from which the probe reports why this member waits.
+            # The hold file tells the health probe why this member waits, and whether its last WAL was archived.
             has_tried_archiving = facts.archived_marker.exists()
             archive_error = facts.archived_marker.read_text() if has_tried_archiving else ""
             hold_state = {"held": restore.as_data(), "archived": has_tried_archiving, "unarchived": archive_error}
             files.replace(Path(facts.hold_file), json.dumps(hold_state))
             return False
         if restore and restore.next_leader != facts.name:
-            # The restored member leads: from now on no member waits, even after a failover.
+            # The restored member leads. Delete the restore's record, so that no member waits again after a failover.
             dcs.change({}, delete=[RESTORE])
     except DcsError as error:
         print(error)

@@ -3,7 +3,8 @@
 assess  prints how recent this member's data is, and whether the WAL archive is ahead of it
 detach  replays newer WAL from the archive, and begins a new timeline
 
-Both verbs work on the data files: after a boot without a quorum, Patroni does not start the server.
+Both commands work directly on the data files, because Patroni does not start the server after a boot without a
+quorum.
 """
 
 import re
@@ -69,7 +70,7 @@ def find_last_commit_time(facts: MemberFacts, segments: list[Path]) -> str:
 
 
 def require_complete_copy(facts: MemberFacts) -> ControlData:
-    """Return the control file. Raises HostError if no server may start with this data."""
+    """Return the contents of pg_control. Raises HostError if the data is incomplete, and must not be started."""
     markers = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.bootstrap_marker))
     if not (control := read_control(facts)) or any(path.exists() for path in markers):
         raise HostError(f"{facts.data} is incomplete: it was being copied, rewound or restored")
@@ -112,11 +113,13 @@ def detach(facts: MemberFacts) -> None:
     """Replay the archive's newer WAL, and begin a timeline that is not in the archive yet. Raises HostError."""
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
-    own_timeline = str(int(list_written_segments(facts)[0].name[:8], 16))
+    newest_segment = list_written_segments(facts)[0]
+    own_timeline = str(int(newest_segment.name[:8], 16))
     # Only a former replica may try the latest timeline. Its control file records the LSN up to which changes have
     # reached its data files, so the server rejects a timeline that forked before that LSN. A former primary has no
     # such protection.
-    timelines = (own_timeline,) if require_complete_copy(facts).was_primary else ("latest", own_timeline)
+    was_primary = require_complete_copy(facts).was_primary
+    timelines = (own_timeline,) if was_primary else ("latest", own_timeline)
     files.replace(data / "recovery.signal", "", 0o600)
     files.remove(data / "standby.signal")
     with TemporaryDirectory() as private_dir:
@@ -129,6 +132,7 @@ def detach(facts: MemberFacts) -> None:
 if __name__ == "__main__":
     try:
         commands.become_user(SUPERUSER)
-        {"assess": assess, "detach": detach}[sys.argv[2]](read_facts(sys.argv[1]))
+        action = {"assess": assess, "detach": detach}[sys.argv[2]]
+        action(read_facts(sys.argv[1]))
     except (HostError, OSError) as error:
         sys.exit(str(error))

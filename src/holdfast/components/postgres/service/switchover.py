@@ -43,12 +43,14 @@ SQL_TIMEOUT_S = 75.0
 # The WAL senders of all replicas but the candidate. They are ended early, so that only the candidate receives the
 # last WAL record, and therefore wins the election.
 OTHER_SENDERS_SQL = "SELECT pid FROM pg_stat_replication WHERE application_name <> :'candidate';"
-# Finds the archiver. A stopping server waits for its archiver to store the last segment, and clients would wait too.
+# Finds the archiver, which is ended before the stop. Otherwise the stopping server would wait for the archiver to
+# store the last segment, and clients would have to wait that much longer.
 ARCHIVER_SQL = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
 # How long to wait for a segment that is already being archived. Clients are still served meanwhile.
 ARCHIVER_TIMEOUT_S = 5.0
-# These rules refuse new connections while the leader stops; a router marks the server as down after three refusals.
-# The refusal expires by itself, even if this program dies.
+# These nftables rules refuse new connections while the leader stops. After three refusals, the applications' HAProxy
+# marks the server as down. The rules expire by themselves, even if this program dies. The first three lines create an
+# empty table, whether or not the table exists already.
 REJECT_RULES = """
 add table inet holdfast_handover
 delete table inet holdfast_handover
@@ -143,7 +145,8 @@ def stop_for_election(facts: MemberFacts, api: PatroniApi, candidate: str | None
 
     Patroni finds the server gone and releases the leader key at once, because primary_start_timeout is 0.
     """
-    # Patroni's loop would retry for seconds if it ran during the stop. So make it run now, before the stop.
+    # If Patroni's main loop ran during the stop, it would spend seconds retrying its queries. Make it run now, so
+    # that it sleeps during the stop.
     api.request("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
     sender_pids = try_sql(facts, OTHER_SENDERS_SQL, candidate=candidate).split() if candidate else []
@@ -209,6 +212,7 @@ def choose_candidate(api: PatroniApi, own_name: str) -> str:
     if not replicas:
         raise HostError("no replica is streaming: nobody can take over")
     intact_replicas = [member for member in replicas if not is_corrupt(member)]
+    # The role "replica" means an asynchronous replica. Those sort last.
     candidate = min(
         intact_replicas or replicas,
         key=lambda member: (member["role"] == "replica", member.get("lag", 0), member["name"]),
@@ -224,7 +228,7 @@ def follows_new_leader(api: PatroniApi, own_name: str) -> bool:
 
 
 def main(facts_path: str, *candidate: str) -> None:
-    """Switch over from the member that the facts describe."""
+    """Switch over from this member, whose settings are in the file ``facts_path``."""
     facts = read_facts(facts_path)
     switchover(facts, PatroniApi(facts.url, facts.tls), *candidate)
 

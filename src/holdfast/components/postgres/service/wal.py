@@ -16,7 +16,7 @@ from .postmaster import PID_LINE, list_children, read_pid_file_number
 from .sessions import run
 
 C_LOCALE_ENV = {"LC_ALL": "C", "TZ": "UTC"}
-CONTROL_BYTES = 8192
+CONTROL_FILE_BYTES = 8192
 SEGMENT = re.compile("[0-9A-F]{24}")
 # The process title of the startup process, which replays WAL. During a conflict with a query, the title ends in
 # "waiting", which this pattern does not match.
@@ -52,7 +52,7 @@ def format_lsn(lsn: int) -> str:
 def read_control(facts: MemberFacts) -> ControlData | None:
     """Return the control file; None if it is missing or damaged. Raises HostError or OSError if reading fails."""
     path = Path(facts.data, "global/pg_control")
-    if not path.exists() or path.stat().st_size < CONTROL_BYTES:
+    if not path.exists() or path.stat().st_size < CONTROL_FILE_BYTES:
         return None
     result = run(f"{facts.bin_dir}/pg_controldata", facts.data, env=C_LOCALE_ENV)
     if "CRC checksum does not match" in result.stdout + result.stderr:
@@ -75,7 +75,8 @@ def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
 def is_written(segment: Path, facts: MemberFacts) -> bool:
     """Return whether WAL was written to a segment file under its current name. Raises OSError.
 
-    A recycled file has a new name already, but still has its old LSN in bytes 8 to 15 (``xlp_pageaddr``).
+    PostgreSQL recycles old segment files by renaming them. Until such a file is overwritten, its header still has
+    the old LSN in bytes 8 to 15 (``xlp_pageaddr``).
     """
     with segment.open("rb") as file:
         return file.read(16)[8:] == segment_start_lsn(segment.name, facts).to_bytes(8, sys.byteorder)
@@ -101,12 +102,13 @@ def ends_before(facts: MemberFacts, control: ControlData, lsn: int) -> bool:
     """Return whether a stopped member's WAL ends before an LSN. Raises HostError, OSError."""
     if control.checkpoint_lsn >= lsn:
         return False
+    # pg_waldump reports an error if a segment's records end before the LSN.
     options = ("--quiet", f"--end={format_lsn(lsn)}")
     return all("error in WAL record" in dump_wal(facts, path, *options) for path in find_segments(facts, lsn - 1))
 
 
 def has_checkpoint(facts: MemberFacts, control: ControlData) -> bool:
-    """Return whether the WAL has the starting checkpoint for recovery, and its redo point. Raises HostError."""
+    """Return whether pg_wal has the checkpoint that recovery starts from, and its redo point. Raises HostError."""
     lsn, label = control.checkpoint_lsn, Path(facts.data, "backup_label")
     if label.exists():
         if not (location := re.search(r"CHECKPOINT LOCATION: (\w+/\w+)\n", label.read_text(errors="replace"))):
@@ -114,8 +116,9 @@ def has_checkpoint(facts: MemberFacts, control: ControlData) -> bool:
         lsn = parse_lsn(location[1])
     for path in find_segments(facts, lsn):
         record = dump_wal(facts, path, "--limit=1", f"--start={format_lsn(lsn)}")
-        if (match := re.search(r"lsn: (\S+), .* CHECKPOINT_\w+ redo (\S+);", record)) and parse_lsn(match[1]) == lsn:
-            return bool(find_segments(facts, parse_lsn(match[2])))
+        checkpoint = re.search(r"lsn: (?P<lsn>\S+), .* CHECKPOINT_\w+ redo (?P<redo>\S+);", record)
+        if checkpoint and parse_lsn(checkpoint["lsn"]) == lsn:
+            return bool(find_segments(facts, parse_lsn(checkpoint["redo"])))
     return False
 
 
