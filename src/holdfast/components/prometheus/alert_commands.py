@@ -16,6 +16,7 @@ CURL_WITH_CERTIFICATE = ("curl", "--silent", "--show-error", *_TLS_OPTIONS)
 
 # Sends a test alert, and waits until all receivers have accepted it. Alertmanager counts the notifications that
 # receivers accept, and logs their errors to the journal. The alert expires by itself, and its resolution is sent too.
+# "people" is the value of `OPERATORS_RECEIVER`.
 # Arguments: the number of receivers, Alertmanager's URL, and the curl command.
 TEST_ALERT_SCRIPT = """
 receivers=$1 address=$2; shift 2
@@ -59,13 +60,13 @@ def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:
         raise ValueError(output.stderr.strip() or "no answer")
     return tuple(
         ActiveAlert(
-            alert["labels"]["alertname"],
-            alert["annotations"].get("what", ""),
-            alert["annotations"].get("remedy", ""),
-            datetime.fromisoformat(alert["startsAt"]),
-            alert["labels"].get("severity") == "critical",
-            alert["annotations"].get("runbook", ""),
-            alert["annotations"].get("runbook_url", ""),
+            name=alert["labels"]["alertname"],
+            message=alert["annotations"].get("what", ""),
+            remedy=alert["annotations"].get("remedy", ""),
+            started_at=datetime.fromisoformat(alert["startsAt"]),
+            urgent=alert["labels"].get("severity") == "critical",
+            runbook=alert["annotations"].get("runbook", ""),
+            runbook_url=alert["annotations"].get("runbook_url", ""),
         )
         for alert in json.loads(output.stdout)
     )

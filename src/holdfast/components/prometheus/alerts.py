@@ -6,12 +6,13 @@ from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code
 
 _DISK_METRIC = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs",mountpoint!~"/usr/lib/.*"}}'
-# A data folder that is bind-mounted onto itself would report its disk a second time.
+# Matches the data folders that are bind mounts. They are excluded, or their disk would be reported a second time.
 _BIND_MOUNTS = (
     'node_filesystem_size_bytes{mountpoint=~"/var/lib/.+"} '
     'and on (host, device) node_filesystem_size_bytes{mountpoint=~"/|/var|/var/lib"}'
 )
-_FREE_BYTES, _SIZE_BYTES = _DISK_METRIC.format("avail"), f"({_DISK_METRIC.format('size')} unless ({_BIND_MOUNTS}))"
+_FREE_BYTES = _DISK_METRIC.format("avail")
+_SIZE_BYTES = f"({_DISK_METRIC.format('size')} unless ({_BIND_MOUNTS}))"
 
 
 def _label_template(metric: str, label: str, match_labels: tuple[str, ...] = ("host", "member")) -> str:
@@ -31,6 +32,7 @@ _DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 # This alert fires for an hour after a host dies. It is sent to nobody, and only inhibits the alerts that are
 # consequences of that host's failure.
 DIED_RECENTLY = "HostDiedLately"
+# A *fact* is a named number that a member's health check reports.
 # During the first ten minutes of its patching, a host may be down without raising an alert. `_BEING_PATCHED` matches
 # a host whose fact "being patched" is 1 now, and was still 0 at some time in the last ten minutes.
 _PATCH_FACT = 'holdfast_member_fact{fact="being patched"}'
@@ -45,6 +47,7 @@ DEDICATED_ALERTS = {
     Code.VULNERABILITY_REMOTE: "VulnerabilityRemote",
     # Allowing password logins is the owner's choice, and the situation does not get worse over time.
     Code.SSH_PASSWORD_LOGIN: "",
+    # An import that still replicates from the old server is waiting for the operator's cutover, as intended.
     Code.IMPORT_FOLLOWING: "",
 }
 _DEDICATED_CODES = "|".join(code.name for code in DEDICATED_ALERTS)
@@ -177,7 +180,7 @@ CHARTS = (
     Chart("Disk", "%", f"100 * max by (host) (1 - {_FREE_BYTES} / {_SIZE_BYTES})"),
     Chart("Network", "MB/s", 'sum by (host) (rate(node_network_transmit_bytes_total{device!="lo"}[$range])) / 1e6'),
 )
-# Usage ratios that members report as facts, such as "share of store".
+# Members report how full a resource is as a fact named "share of RESOURCE". The label "thing" gets that resource.
 _USAGE_RATIOS = 'label_replace(holdfast_member_fact{fact=~"share of .+"}, "thing", "$1", "fact", "share of (.+)")'
 LIMITS = (
     Limit("{thing} of {member} on {host}", _USAGE_RATIOS),

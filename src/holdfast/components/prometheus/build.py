@@ -1,4 +1,4 @@
-"""Parts of the metrics layer: an exporter on every host, and Prometheus and Alertmanager on two hosts."""
+"""Install the metrics layer: an exporter on every host, and Prometheus and Alertmanager on two hosts."""
 
 import json
 from collections.abc import Iterable
@@ -52,7 +52,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def build(context: Context) -> tuple[Part, ...]:
-    """Return the parts of one host."""
+    """Return the packages, files and units of one host."""
     is_server = context.host.name in server_hosts(context.spec, context.layer)
     return (
         Package("prometheus-node-exporter"),
@@ -67,14 +67,14 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificate_parts(host: str, is_server: bool) -> Iterable[Part]:
-    # These files are reread for every connection.
+    # The services reread these files for every connection, so a new certificate needs no restart.
     yield File(f"{TLS}/host.crt", value_mark(f"pki/host/{host}.crt"))
     yield _secret_file(f"{TLS}/host.key", f"pki/host/{host}.key")
     client_ca = File(f"{TLS}/clients.crt", value_mark("pki/ca/metrics.crt"))
     if not is_server:
         yield client_ca
         return
-    # For its connections to the other Alertmanager (the mesh), Alertmanager reads this file only at startup.
+    # A new CA needs a restart of Alertmanager, which reads the CA for the mesh only at startup.
     yield replace(client_ca, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
     yield File(f"{TLS}/ca.crt", value_mark("pki/ca.crt"))
     yield File(f"{TLS}/client.crt", value_mark(f"pki/metrics/{host}.crt"))
@@ -113,9 +113,8 @@ def _server_parts(context: Context) -> Iterable[Part]:
     yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
     # If the server cannot open its storage, damaged blocks are moved into quarantine. If all blocks are intact, the
     # damage must be in the newest data (wal and chunks_head), which is moved instead.
-    pre_start = quarantine_setting(
-        SERVER_UNIT, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK_CHECK
-    )
+    error_pattern, newest_data = "opening storage failed", ("wal", "chunks_head")
+    pre_start = quarantine_setting(SERVER_UNIT, "prometheus", TSDB, error_pattern, *newest_data, test=BLOCK_CHECK)
     yield from _unit_files(SERVER_UNIT, arguments, pre_start)
     yield Unit(SERVER_UNIT, verify=("promtool", "check", "config", config_path))
 
@@ -141,9 +140,8 @@ def _alertmanager_parts(context: Context) -> Iterable[Part]:
     yield File(f"{FOLDER}/mesh.yml", mesh_config, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
     # Alertmanager's error does not show whether the notification log or the silences are damaged, so both are moved
     # into quarantine. The other Alertmanager then sends its copy of both.
-    pre_start = quarantine_setting(
-        ALERTMANAGER_UNIT, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
-    )
+    error_pattern, state_files = "proto: |unexpected EOF|snapshot", ("nflog", "silences")
+    pre_start = quarantine_setting(ALERTMANAGER_UNIT, "prometheus", ALERTMANAGER_DATA, error_pattern, *state_files)
     yield from _unit_files(ALERTMANAGER_UNIT, arguments, pre_start)
     yield Unit(ALERTMANAGER_UNIT, verify=("amtool", "check-config", config_path))
 

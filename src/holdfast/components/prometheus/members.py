@@ -1,4 +1,4 @@
-"""Every host probes its own members and exports the readings as metrics, so that their history is recorded."""
+"""Install the timer with which each host checks the health of its components, and exports the results as metrics."""
 
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
@@ -12,7 +12,7 @@ SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
 def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return the parts that probe all members of a host: the list of probes, and a timer."""
+    """Return the files and units that run the probes of ``neighbours``, which are the components on this host."""
     return (
         Package("python3"),
         Directory(LIBRARY),
@@ -24,10 +24,10 @@ def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) ->
 
 
 def drain_host(_context: Context) -> Drain:
-    """Return the `Drain` that announces the patching of this host, so that its reboot raises no alert.
+    """Return the commands to run before and after this host is patched, so that its reboot raises no alert.
 
-    The drain exports the host's metrics at once, and waits for the next scrape. Among the metrics is the fact "being
-    patched", which suppresses the alerts.
+    Both commands export the host's metrics at once. One of the metrics says that the host is being patched, and
+    suppresses its alerts. Patching waits for one scrape interval, so that Prometheus has read that metric.
     """
     export_now = ("systemctl", "start", "--no-block", SERVICE)
     return Drain(drain_argv=export_now, undrain_argv=export_now, settle_s=DEFAULT_INTERVAL_S)

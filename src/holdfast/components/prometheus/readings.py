@@ -1,4 +1,4 @@
-"""Interpret the answers of the probes of the metrics layer."""
+"""Turn the HTTP responses of Prometheus, Alertmanager and the node exporter into health states."""
 
 from holdfast.model.probes import Answer, Reading, State
 

@@ -28,7 +28,9 @@ def configuration(
         if mail_service and receiver.mail and not receiver.mail.server:
             settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
         operators_receiver.setdefault(config_key, []).append({"send_resolved": True, **settings})
-    heartbeat_webhooks = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
+    heartbeat_receiver: dict[str, Any] = {"name": HEARTBEAT_RECEIVER}
+    if options.heartbeat:
+        heartbeat_receiver["webhook_configs"] = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}]
     host_down = {"source_matchers": ['alertname="HostDown"']}
     return {
         "templates": [template_path],
@@ -56,7 +58,7 @@ def configuration(
         ],
         "receivers": [
             operators_receiver,
-            {"name": HEARTBEAT_RECEIVER, **({"webhook_configs": heartbeat_webhooks} if heartbeat_webhooks else {})},
+            heartbeat_receiver,
             {"name": NULL_RECEIVER},
         ],
     }
@@ -87,7 +89,7 @@ def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tu
             "to": escape_marks(", ".join(receiver.mail.to)),
             "from": escape_marks(receiver.mail.sender),
             "smarthost": server,
-            # Many servers refuse the default, "localhost".
+            # The name for the SMTP greeting (HELO). Many servers refuse the default, "localhost".
             "hello": f"[{address}]",
             **_login_settings(receiver.mail.user, f"{path_prefix}.mail.password"),
             # This option means STARTTLS. Port 465 uses TLS from the first byte instead.

@@ -14,6 +14,7 @@ from holdfast.model.terms import AlertsTerms
 # are scraped and evaluated at the fast interval, so that a dead host is reported within half a minute.
 FAST_INTERVAL_S, DEFAULT_INTERVAL_S = 5, 15
 
+# Each binding is one exporter. Its ``offer.terms`` hold the job's name, its alerts and its recording rules.
 ScrapeTargets = tuple[Binding[MetricsTerms], ...]
 
 
@@ -41,6 +42,7 @@ def configuration(
 
 def _group_by_job(scrape_targets: ScrapeTargets) -> dict[str, ScrapeTargets]:
     """Group the scrape targets by job name, in sorted order."""
+    # A target that names no job is grouped under the name of its component.
     jobs = group_by_key((binding.offer.terms.job or binding.server.component, binding) for binding in scrape_targets)
     return {job: tuple(jobs[job]) for job in sorted(jobs)}
 
@@ -86,6 +88,7 @@ def _alert_rule(alert: Alert, runbook_url: str) -> dict[str, Any]:
         "for": f"{alert.for_s}s",
         "labels": {
             "severity": "critical" if alert.urgent else "warning",
+            # Alertmanager inhibits the alerts with follows="true" after a host has died; see `routes.py`.
             "follows": str(alert.muted_by_dead_host).lower(),
         },
         "annotations": {"what": alert.message, "remedy": alert.remedy, **runbook},

@@ -86,7 +86,7 @@ def mail_service_secrets(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
 
 
 def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the two hosts that store metrics and send alerts, independently of each other."""
+    """Return the two hosts that run Prometheus. Each stores all metrics and sends alerts on its own."""
     return spec.choose_pair(layer.hosts)
 
 
@@ -115,7 +115,10 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def check_file_contents(
     spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime
 ) -> tuple[Problem | Finding, ...]:
-    """Refuse URL files that contain no URL; otherwise report malformed files and unsafe URLs."""
+    """Refuse URL files that contain no URL; otherwise report malformed files and unsafe URLs.
+
+    ``texts`` holds the contents of the `user_files`, keyed by their option.
+    """
     expected_formats = {
         option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts
     }
@@ -131,7 +134,7 @@ def check_file_contents(
 
 
 def _find_unsafe_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
-    """Report unencrypted URLs, and a heartbeat URL inside the cluster. The findings never quote a URL."""
+    """Report unencrypted URLs, and a heartbeat URL inside the cluster. URLs are secret, so they are never quoted."""
     loopback = {"localhost", "127.0.0.1"}
     cluster_addresses = {*loopback, spec.edge.vip, *spec.domains}
     cluster_addresses |= {name for host in spec.hosts for name in (host.name, host.address, host.public)}
