@@ -329,7 +329,7 @@ def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
         if len(samples) <= failures:
             fail()
 
-    monkeypatch.setattr(file_backups, "CHECKS", tmp_path / "checks")
+    monkeypatch.setattr(file_backups, "CHECKS_FILE", tmp_path / "checks")
     monkeypatch.setattr(
         file_backups,
         "read_settings",

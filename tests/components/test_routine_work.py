@@ -186,7 +186,7 @@ def test_a_dry_run_is_read_from_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_empty_folder_is_restored_without_a_dry_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     calls = list[tuple[str, ...]]()
     monkeypatch.setattr(placing, "ROOT", tmp_path)
-    monkeypatch.setattr(placing, "space_shortage", lambda *_: "")
+    monkeypatch.setattr(placing, "describe_space_shortage", lambda *_: "")
     monkeypatch.setattr(placing, "run_as_owner", lambda *_: None)
     monkeypatch.setattr(placing, "restic", lambda _, *arguments: calls.append(arguments[:-1]))
     monkeypatch.setattr(placing, "list_differences", lambda *_: pytest.fail("a dry run"))

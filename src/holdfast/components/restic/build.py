@@ -1,4 +1,4 @@
-"""Parts that back up the files of a host, and that serve its repositories to other hosts."""
+"""The packages, files and units that back up a host's files, and that serve its repositories to other hosts."""
 
 import json
 from collections.abc import Iterable
@@ -31,8 +31,8 @@ from holdfast.model.terms import FileRestoreTerms, KeptFilesTerms, SharedFolderT
 
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"
-KEY = "backup/files"
-# The ports for the backups of databases with a `distinguishing_name` begin here.
+FILES_KEY_NAME = "backup/files"
+# If an engine has several database layers, all but the first get their backup ports from the range that begins here.
 FIRST_PORT = 31100
 # Holds one marker per application. A marker contains "here" once the application's files are complete on this host.
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
@@ -55,7 +55,7 @@ class Endpoint:
     - ``port``: the port for clients. A connection starts the TLS server, which listens on ``port + 1``.
     - ``purpose``: the name of the CA.
     - ``prefix``: distinguishes the names of its units and certificate files from those of the other endpoints.
-    - ``layer``: the `distinguishing_name` of its database.
+    - ``layer``: the name of its database layer; "" for files, and for the first layer of an engine.
     """
 
     name: str
@@ -83,7 +83,7 @@ def database_endpoint(spec: Spec, database: Layer) -> Endpoint:
 
 
 def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
-    """Return the endpoints for the kinds of backup that a host makes or stores. That for files is the first."""
+    """Return the endpoints for the kinds of backup that a host makes or stores, beginning with `FILES`."""
     return (FILES, *(database_endpoint(spec, database) for database in accessible_databases(spec, layer, host)))
 
 
@@ -118,20 +118,21 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     host, all_repositories = context.host.name, repositories(context.spec, context.layer)
     host_endpoints = endpoints(context.spec, context.layer, host)
+    _, *database_endpoints = host_endpoints
     is_repository_host = has_repository(context.spec, context.layer, host)
     served_endpoints = host_endpoints if is_repository_host else ()
     return (
         Package("restic"),
         Package("python3"),
-        Secret(KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON),
+        Secret(FILES_KEY_NAME, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON),
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
-        File(f"{FOLDER}/key", value_mark(KEY), mode=0o600, sensitive=True),
-        *(part for endpoint in host_endpoints[1:] for part in _database_key_parts(endpoint)),
+        File(f"{FOLDER}/key", value_mark(FILES_KEY_NAME), mode=0o600, sensitive=True),
+        *(part for endpoint in database_endpoints for part in _database_key_parts(endpoint)),
         *_signing_key_parts(context),
         *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, is_repository_host)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
-        _settings_file(context, host_endpoints),
+        _settings_file(context, database_endpoints),
         launcher_file(PROGRAM, "restic"),
         *((Package("restic-rest-server"), Package("socat")) if is_repository_host else ()),
         *(part for endpoint in served_endpoints for part in _server_parts(endpoint, context.host.address)),
@@ -177,15 +178,15 @@ def _storage_parts(repository: Repository) -> Iterable[Part]:
     return repository.credential_parts(f"{FOLDER}/{repository.number}.", "root")
 
 
-def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
-    """Return the file with the `ResticSettings` of `service/settings.py`, under their stored keys."""
+def _settings_file(context: Context, database_endpoints: Iterable[Endpoint]) -> File:
+    """Return the settings file of the backup program. `service/settings.py` reads it, and explains its keys."""
     applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
     bulk_load = next((binding.offer.terms.bulk_load for binding in context.bindings_of(SharedFolderTerms)), ())
     settings = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
         "places": list(_repository_settings(context, FILES)),
-        "stores": [store for endpoint in host_endpoints[1:] for store in _repository_settings(context, endpoint)],
+        "stores": [store for endpoint in database_endpoints for store in _repository_settings(context, endpoint)],
         "applications": {
             kept_files.application: {
                 "folders": kept_files.folders,

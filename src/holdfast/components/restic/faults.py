@@ -10,7 +10,8 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the fault for database repositories on the cluster's own hosts, if there are any."""
-    # The arguments that select one repository of a database on each host.
+    # For each host, the arguments that select its first repository of database backups. The slice skips endpoint 0,
+    # which is for backups of files, and is empty if the host stores no database backups.
     repository_by_host = {
         repository.host: (f"--layer={endpoint.layer}", repository.location)
         for context in contexts
@@ -21,8 +22,10 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
     def flood(host: str) -> Injection:
         # This backup never ends, so it never becomes a snapshot. The next prune removes its data.
-        upload = (PROGRAM, "keep", *repository_by_host[host], "drill", "log", "drill")
+        database_name, backup_kind, backup_name = "drill", "log", "drill"
+        upload = (PROGRAM, "keep", *repository_by_host[host], database_name, backup_kind, backup_name)
         endless_backup = (*upload, "--", "cat", "/dev/urandom")
+        # Fill the disk to just below the level at which backups are refused. The endless backup then exceeds it.
         percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
         return fill_disk(
             host, percent, endless_backup, marker="kept for databases", description="the backup was cut off"

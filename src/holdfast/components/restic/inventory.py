@@ -14,7 +14,7 @@ from holdfast.model.terms import KeptFilesTerms
 def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
     """Return the query that lists the backups in all repositories that a member reaches.
 
-    With ``folder``, it lists the backups of another site, which are in that folder of the off-site storages.
+    Each site has its own folder in the off-site storages. Pass another site's ``folder`` to list that site's backups.
     """
     applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
     set_names = frozenset(
@@ -43,7 +43,10 @@ def read_inventory(output: Output) -> tuple[BackupListing, ...]:
 
 
 def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing, ...]:
-    """Parse one repository. "place" is its name, and "proven" is the time of its last successful verification."""
+    """Parse the listing of one repository into one entry per application and host.
+
+    The key "place" holds the repository's name, and "proven" the time of its last successful verification.
+    """
     verified_at = from_unix_time(listing["proven"]) if listing["proven"] else None
     backups_by_name: dict[str, list[Backup]] = {}
     newest_backup_problems = {}
@@ -51,13 +54,13 @@ def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing
         name = _backup_set_name(backup["application"], backup["host"])
         backups_by_name.setdefault(name, []).append(parse_full_backup(backup))
         newest_backup_problems[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
-    # The latest restorable time is the start of the newest backup, but never before the end of the first one.
     return tuple(
         BackupListing(
             name,
             listing["place"],
             tuple(backups),
-            max(backups[-1].begun, backups[0].ended),
+            # Files can be restored up to the start of the newest backup, or the end of the oldest if that is later.
+            restorable_until=max(backups[-1].begun, backups[0].ended),
             tested_at=verified_at,
             problem=listing["error"],
             newest_backup_problem=newest_backup_problems[name],

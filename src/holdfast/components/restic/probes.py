@@ -17,4 +17,5 @@ def probes(context: Context) -> tuple[Probe, ...]:
         read_files, has_files=bool(layers_with_files(context.spec, context.host.name)), storages=storages
     )
     collector = own_collector(__package__, folder="/var/lib/restic", state_folder=STATE_FOLDER)
-    return (Probe("files", collector, parser, units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if storages else ()))),)
+    units = (MAINTENANCE_UNIT, STATE_UNIT) if storages else (MAINTENANCE_UNIT,)
+    return (Probe("files", collector, parser, units=units),)

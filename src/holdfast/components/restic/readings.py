@@ -8,14 +8,14 @@ from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # The folder to which `service/repair.py` moves the damaged files of a repository.
-DAMAGED = "/var/lib/restic/damaged"
+QUARANTINE_FOLDER = "/var/lib/restic/damaged"
 # A backup counts as shrunk if it has less than `SHRUNK_RATIO` of the files of an earlier backup. Earlier backups
 # with fewer than `MIN_FILE_COUNT` files are ignored.
 SHRUNK_RATIO, MIN_FILE_COUNT = 0.1, 10
 
 
 def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) -> Reading:
-    """Return the reading for the probe's report.
+    """Return the health of this host's file backups, according to the probe's report.
 
     - ``report``: the result of `collect` in `service/probe.py`, which explains its keys.
     - ``has_files``: whether the host has files to back up.
@@ -30,22 +30,24 @@ def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) ->
         *filter(None, upload_problems),
     )
     backup_times = progress.get("newest", {}).values()
-    facts = {"newest_backup": str(max(backup_times))} if backup_times and not progress.get("slow") else {}
+    has_running_backup = bool(progress.get("slow"))
+    facts = {"newest_backup": str(max(backup_times))} if backup_times and not has_running_backup else {}
     facts |= {f"restored of {name}": str(restored_at) for name, restored_at in progress.get("restored", {}).items()}
     if storages and report.get("changed"):
         facts["state"] = "not sent yet" if upload_problems else "sent"
+    awaits_first_backup = has_files and not problems and not backup_times
     return Reading(
         State.DEGRADED if problems else State.OK,
         reason="; ".join(problems),
         facts=facts,
-        warnings=by_code(_find_warnings(report, has_files and not problems and not backup_times)),
+        warnings=by_code(_find_warnings(report, awaits_first_backup)),
     )
 
 
 def _state_upload_problems(report: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
     """Return one text for every storage that lacks the newest state of the cluster.
 
-    The text says what is wrong. It is empty if the upload has not failed and is not late yet.
+    The text says why the upload has failed or is late. It is "" for an upload that is merely pending.
     """
     changed_at, recorded_uploads = report.get("changed", 0), report.get("sent", {})
     is_late = report["now"] - changed_at > status.STATE_LAG_S
@@ -78,7 +80,9 @@ def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iter
                 f"{message}: if files were lost, run holdfast restore --layer {name} --missing --to TIME",
             )
     if damaged_count := report.get("damaged"):
-        quarantine_message = f"{damaged_count} damaged files of the local repository were moved to {DAMAGED}"
+        quarantine_message = (
+            f"{damaged_count} damaged files of the local repository were moved to {QUARANTINE_FOLDER}"
+        )
         yield (
             Code.DATA_QUARANTINED,
             f"{quarantine_message}; new backups are intact. Delete that folder to clear this warning",

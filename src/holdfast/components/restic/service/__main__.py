@@ -20,7 +20,7 @@ restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   
 restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
 restic-files kept OWNER     list the stored outputs (streams) of a database in every repository, as JSON
 restic-files bring REPOSITORY ID NAME   print the contents of one stream
-These take --layer=NAME for the repositories of a layer other than the first one.
+If the cluster has several database layers, --layer=NAME selects the repositories of any layer but the first.
 
 To read another site's folder in the off-site storages, add --from FOLDER to `list`, `kept` or `bring`, or give
 `restore` the target as TARGET@FOLDER.
@@ -43,6 +43,7 @@ from .rounds import OVERDUE_AFTER_S, back_up_all, run_maintenance
 from .settings import read_settings
 from .streams import download, list_streams, upload
 
+# The positional arguments of each subcommand.
 ARGUMENTS = {
     **dict.fromkeys(("run", "upkeep", "check", "list", "state"), ()),
     **dict.fromkeys(("mend", "serve"), ("folder",)),
@@ -88,8 +89,10 @@ def main(args: argparse.Namespace) -> None:
         print(records.to_json(list_backups(args.folder)))
     elif args.verb == "mend":
         repair(args.folder)
-    elif action := {"check": verify_if_due, "state": upload_state}.get(args.verb):
-        action()
+    elif args.verb == "check":
+        verify_if_due()
+    elif args.verb == "state":
+        upload_state()
     elif args.verb == "restore":
         stop_upkeep()
         try:
@@ -101,11 +104,18 @@ def main(args: argparse.Namespace) -> None:
         with host_lock():
             restore_initial_files(args.application, args.empty)
     elif args.verb == "upkeep":
-        sys.exit(not run_maintenance())
-    elif failures := back_up_all(read_settings().file_repositories, 0 if args.shared else OVERDUE_AFTER_S):
+        sys.exit(0 if run_maintenance() else 1)
+    else:
+        back_up_now(include_shared=args.shared)
+
+
+def back_up_now(*, include_shared: bool) -> None:
+    """Back up to every repository (the subcommand `run`). Exits with 1 if all repositories fail."""
+    overdue_after_s = 0 if include_shared else OVERDUE_AFTER_S
+    if failures := back_up_all(read_settings().file_repositories, overdue_after_s):
         print("; ".join(failures.values()))
         start_upkeep()
-        sys.exit(len(failures) == len(read_settings().file_repositories))
+        sys.exit(1 if len(failures) == len(read_settings().file_repositories) else 0)
 
 
 if __name__ == "__main__":

@@ -37,9 +37,9 @@ from .settings import Application, LocalCopy, Repository, read_settings, reposit
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
-# The last verification of each repository. A verification may take hours and does not hold `host_lock`, so it
-# must not write to the state file of `progress.py`.
-CHECKS = ROOT / "checks.json"
+# The last verification of each repository. These results have a file of their own: the state file of `progress.py`
+# may be written only under `host_lock`, and a verification takes too long to hold that lock.
+CHECKS_FILE = ROOT / "checks.json"
 # The tag that holds a backup's `inode_fingerprint`.
 INODES_TAG = "inodes"
 # Subfolders that backups exclude. They hold files that a restore or an import has not put in place yet.
@@ -77,7 +77,8 @@ def back_up_to(
 ) -> dict[str, HostError]:
     """Back up an application to prepared repositories; return the failures.
 
-    If ``overdue_after_s`` is given, also back up shared folders whose usual host has made no backup for that long.
+    Shared folders are usually backed up by one host only. If ``overdue_after_s`` is given, and that host has made no
+    backup for that long, this host backs them up instead.
     """
     application, failures = read_settings().applications[name], dict[str, HostError]()
     for repository in repositories:
@@ -97,29 +98,30 @@ def back_up_one(
     folders = [folder for folder in application.folders if Path(folder).is_dir()]
     if not folders:
         return
-    tag_list = ",".join(tags)
+    name, tag_list = tags[0], ",".join(tags)
     if application.shared_folders:
         tag_list += f",{INODES_TAG}={inode_fingerprint(application)}"
     # restic's initial scan of the folders is skipped, because it only feeds a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
-    tops = (f"{folder}/{CONTENTS}" if folder in application.volumes else folder for folder in folders)
-    excludes = [f"--exclude={top}/{subfolder}" for top in tops for subfolder in STAGING_FOLDERS]
+    # The files of a container's volume are in a subfolder.
+    file_roots = (f"{folder}/{CONTENTS}" if folder in application.volumes else folder for folder in folders)
+    excludes = [f"--exclude={root}/{subfolder}" for root in file_roots for subfolder in STAGING_FOLDERS]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
-    parent_id_file = parent_file(repository, tags[0], host)
+    parent_id_file = parent_file(repository, name, host)
     # Shared folders are network mounts. If this host stores a copy of them on its own disk, the backup reads that
     # copy, which is faster. One backup a day reads the mount instead, so that backups do not depend on a single disk.
     may_read_copy = application.shared_folders and not local_copy.must_read_mount(parent_id_file)
-    if may_read_copy and (copy := current_copy(application)):
+    if may_read_copy and (copy := find_current_copy(application)):
         # The local copy and the mount differ in inodes and times, so each needs its own parent snapshot.
-        started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
+        started_at, local_parent_id_file = time.time(), parent_file(repository, name, f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
         # Only a snapshot with a signed receipt (see `receipts.py`) counts as a backup. An unreliable one gets none.
         if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, started_at):
-            sign_snapshot(repository, lock_wait, tags[0], result, snapshot_id)
+            sign_snapshot(repository, lock_wait, name, result, snapshot_id)
             return
     result, snapshot_id = make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file)
-    sign_snapshot(repository, lock_wait, tags[0], result, snapshot_id)
+    sign_snapshot(repository, lock_wait, name, result, snapshot_id)
 
 
 def is_complete_read(repository: Repository, result: commands.Result) -> bool:
@@ -132,7 +134,7 @@ def is_complete_read(repository: Repository, result: commands.Result) -> bool:
     return True
 
 
-def current_copy(application: Application) -> LocalCopy | None:
+def find_current_copy(application: Application) -> LocalCopy | None:
     """Return this host's copy of an application's shared folders, or None if it is absent or outdated."""
     copy = read_settings().local_copy if application.shared_folders else None
     return copy if copy and local_copy.is_current(copy) else None
@@ -146,7 +148,8 @@ def make_snapshot(
     ``parent_id_file`` holds the id of the previous snapshot, and receives the id of the new one.
     """
     run_backup = partial(run, repository, *arguments, wrapper=wrapper)
-    # restic takes unchanged files from a parent snapshot. Name the parent, or restic might choose a forged one.
+    # restic takes unchanged files from a parent snapshot. Name the parent explicitly, or restic might choose a
+    # snapshot that a compromised host has forged. With --force, restic uses no parent.
     parent = records.read_or(str, parent_id_file, "")
     # Drop the last digit of the id. Given a full id, restic would load the snapshot from its cache. Given a prefix,
     # it searches the repository, and so notices if the repository has lost the snapshot.
@@ -205,7 +208,7 @@ def find_oversized_file(application: Application) -> str:
     with suppress(HostError):
         if folders := [folder for folder in application.folders if Path(folder).is_dir()]:
             find = ("find", *folders, "-type", "f", "-size", f"+{largest_disk_bytes(folders)}c", "-print0", "-quit")
-            copy = current_copy(application)
+            copy = find_current_copy(application)
             wrapper = no_symlinks_wrapper(application)
             if copy:
                 wrapper = local_copy.bind_mount_wrapper(copy, wrapper)
@@ -281,7 +284,7 @@ def start_upkeep() -> None:
 
 def read_checks() -> dict[str, RestoreTest]:
     """Return the last verification of each repository."""
-    return records.read_or(dict[str, RestoreTest], CHECKS, {})
+    return records.read_or(dict[str, RestoreTest], CHECKS_FILE, {})
 
 
 def verify_if_due() -> None:
@@ -289,18 +292,19 @@ def verify_if_due() -> None:
     for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.failure_reason else WEEK_S
-        # Only a sample of an off-site repository is read, and the week of the last success selects that sample. A
-        # sample that has failed is therefore read again until it passes. Moving on to another would hide the damage.
-        check = partial(verify, repository, int(previous.last_passed_at // WEEK_S))
+        # Only a sample of an off-site repository is read. The sample's number changes only after a success, so a
+        # sample that has failed is read again until it passes. Moving on to the next sample would hide the damage.
+        sample_number = int(previous.last_passed_at // WEEK_S)
+        check = partial(verify, repository, sample_number)
         if not repository.is_maintained_here or not is_due(time.time(), previous.started_at, period_s):
             continue
         try:
             if exists(repository):
                 result = record_attempt(check, previous)
-                # Check twice: restic reports a lost connection or a concurrent prune as damage.
+                # Confirm a new failure, because restic also reports a lost connection or concurrent prune as damage.
                 if result.failure_reason and not previous.failure_reason and exists(repository):
                     result = record_attempt(check, previous)
-                records.write(CHECKS, read_checks() | {repository.name: result})
+                records.write(CHECKS_FILE, read_checks() | {repository.name: result})
         except HostError as error:
             # The repository is unreachable, not damaged. The next backup reports that. Check again in an hour.
             print(error)
@@ -326,7 +330,8 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     """
     backups, signed_applications = [], set[str]()
     for snapshot in filter(lambda snapshot: snapshot.application, all_snapshots):
-        if snapshot.fault in ("", receipts.INCOMPLETE):
+        is_signed = snapshot.fault in ("", receipts.INCOMPLETE)
+        if is_signed:
             signed_applications.add(snapshot.application)
         if snapshot.fault != receipts.UNSIGNED:
             backups.append(snapshot)

@@ -1,7 +1,8 @@
 """Upload the cluster's encrypted state to every off-site storage, so that it survives the loss of all servers.
 
-The state contains the key of the backups, so it must be readable without that key. It therefore goes into a separate
-repository without a password. That is safe, because the state is already encrypted with the recovery key.
+The state consists of the cluster's passwords, keys, releases and history. It includes the key of the backups, so it
+must be readable without that key. It therefore goes into a separate repository without a password. That is safe,
+because the state is already encrypted with the operator's recovery key.
 """
 
 import json
@@ -43,18 +44,19 @@ def upload_state() -> None:
     """Upload the state, if it has changed, to every off-site storage that this host maintains. Record the outcome."""
     if not (STATE / "current").exists():
         return
-    # Every change of the state renames or removes an entry in `STATE`, so that folder's mtime serves as the version.
+    # Every change of the state renames or removes an entry in `STATE`, so the folder's mtime is the version.
     version, uploads = STATE.stat().st_mtime, records.read_or(dict[str, Upload], UPLOADS_FILE, {})
     for storage in read_settings().file_repositories:
         last_upload, new_upload = uploads.get(storage.label, Upload()), Upload(version, storage.state_location)
         if not storage.state_location or last_upload == new_upload:
             continue
         try:
-            # `exists` raises if this cluster's key does not open the storage's backups. The state there must not
-            # be replaced then, because it may hold the only key that opens them.
+            # `exists` raises an error if this cluster's key does not open the storage's backups. That error prevents
+            # the upload on purpose: the state in that storage may hold the only key to those backups.
             if not exists(storage):
                 with host_lock():
                     prepare(storage)
+            # A sealed repository is one without a password.
             upload(replace(storage, location=storage.state_location, is_sealed=True))
             uploads[storage.label] = new_upload
         except HostError as error:
@@ -65,7 +67,7 @@ def upload_state() -> None:
 def upload(repository: Repository) -> None:
     """Upload the state, and remove all older snapshots. Raises HostError.
 
-    An older snapshot may be encrypted with a recovery key that was replaced because it was stolen.
+    Older snapshots must not remain, because they may be encrypted with a former recovery key that was stolen.
     """
     with suppress(NoRepositoryError):
         # No other host writes here, so every lock is stale.

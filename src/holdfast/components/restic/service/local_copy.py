@@ -24,13 +24,13 @@ CHECK_TIMEOUT_S = 60.0
 CLOCK_TOLERANCE_S = 1.0
 # Runs a command with the copy mounted over the shared folder. Arguments: COPY MOUNT_POINT COMMAND…
 BIND_MOUNT_SCRIPT = 'mount --bind -o ro "$1" "$2"; shift 2; exec "$@"'
-# Hides the trusted.* extended attributes, with which the shared folder's engine manages its copy. If a backup
-# contained them, a restore would set them.
+# A command prefix that drops CAP_SYS_ADMIN, which hides the trusted.* extended attributes. The network file system
+# keeps its own metadata in those attributes, so they must not be backed up and later restored.
 WITHOUT_TRUSTED_ATTRIBUTES = ("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")
 
 
 def is_current(copy: LocalCopy) -> bool:
-    """Return whether the copy has every change that was acknowledged so far."""
+    """Return whether the copy has all writes that the network file system has acknowledged so far."""
     result = commands.run(copy.check_command, CHECK_TIMEOUT_S)
     if not result.ok:
         print(f"the shared files are read through their mount: {result.failure}")
@@ -78,11 +78,12 @@ def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, start
 def has_reused_inode(listing: Iterable[bytes], folder: str, started_at: float) -> bool:
     """Return whether a file that changed after ``started_at`` (Unix time) has the same inode as another file.
 
-    ``listing`` is the output of `restic ls --json`. The shared folder's engine keeps a second hard link to each file
+    ``listing`` is the output of `restic ls --json`. The network file system keeps a second hard link to each file
     of the local copy, so every file has a link count above one. restic treats such files as hard links of each other
     if they have the same inode. A file that is created during the backup may get the inode of a file that was saved
     and then deleted. A restore would then give the new file the deleted file's contents.
     """
+    # An array of 64-bit integers needs less memory than a list.
     older_inodes, newer_inodes = array("Q"), list[int]()
     for node in map(json.loads, listing):
         if node.get("type") == "file" and node["path"].startswith(f"{folder}/"):
@@ -91,4 +92,5 @@ def has_reused_inode(listing: Iterable[bytes], folder: str, started_at: float) -
             else:
                 older_inodes.append(node["inode"])
     distinct_inodes = set(newer_inodes)
-    return len(distinct_inodes) < len(newer_inodes) or not distinct_inodes.isdisjoint(older_inodes)
+    has_duplicates = len(distinct_inodes) < len(newer_inodes)
+    return has_duplicates or not distinct_inodes.isdisjoint(older_inodes)

@@ -26,7 +26,7 @@ STAGING_PREFIX = "restoring-"
 # A bulk load copies a whole directory into a shared folder, which is faster than copying its files one by one. It
 # puts the files into this subfolder, from which they are moved into place.
 BULK_LOAD_FOLDER = ".import-restored"
-NOGROUP = 65534
+NOGROUP_GID = 65534
 
 
 class Difference(NamedTuple):
@@ -70,19 +70,22 @@ def restore_via_staging(
         remove_path(leftover)
     # An empty folder needs all its files, so the slow comparison with the snapshot is skipped. If the whole snapshot
     # does not fit on the disk, the comparison runs anyway, because this folder alone may still fit.
-    restores_everything = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
+    restores_everything = (
+        snapshot_bytes > 0 and is_empty(folder) and not describe_space_shortage(snapshot_bytes, ROOT, folder)
+    )
     differences = (
         [] if restores_everything else list_differences(repository, *restore_args, "--target", str(folder), *options)
     )
     deleted_paths = [entry.item for entry in differences if entry.action == "deleted"]
     size_bytes = sum(entry.size_bytes for entry in differences if entry.action in ("restored", "updated"))
-    if shortage := space_shortage(size_bytes, ROOT, folder):
+    if shortage := describe_space_shortage(size_bytes, ROOT, folder):
         raise NoSpaceError(shortage)
     patterns = include_patterns(differences)
     # Free this list, which can be large, so that restic has more memory.
     del differences
     with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
-        (staging := Path(temp_dir, "files")).mkdir()
+        staging = Path(temp_dir, "files")
+        staging.mkdir()
         staging_args = (*restore_args, "--quiet", "--target", str(staging))
         if restores_everything:
             restic(repository, *staging_args)
@@ -119,7 +122,7 @@ def copy_into_volume(
 
     The files have several owners, so root moves them. The command prefix ``wrapper`` must disable symlinks.
     """
-    # Running containers have mounted this directory, so it stays even if the backup is older than the volume.
+    # Never delete the subfolder `CONTENTS`, even if the backup lacks it: running containers have it mounted.
     paths = b"".join(os.fsencode(path) + b"\0" for path in deleted_paths if Path(path) != folder / CONTENTS)
     commands.output((*wrapper, "xargs", "--null", "rm", "-rf", "--"), DATA_STALL, stdin_data=paths)
     overwrite = "--ignore-existing" if only_missing else "--ignore-times"
@@ -140,7 +143,7 @@ def is_empty(folder: Path) -> bool:
     return not folder.is_dir() or not any(folder.iterdir())
 
 
-def space_shortage(size_bytes: int, *folders: Path) -> str:
+def describe_space_shortage(size_bytes: int, *folders: Path) -> str:
     """Return why files of this size do not fit on the disk of one of the folders, or "" if they fit on all.
 
     Each disk must also retain the free space that a database needs to start.
@@ -176,7 +179,8 @@ def parse_differences(lines: Iterable[str]) -> list[Difference]:
         if message["message_type"] == "verbose_status":
             differences.append(Difference(sys.intern(message["action"]), message["item"], message.get("size", 0)))
         elif message["message_type"] == "error" and message.get("item"):
-            # The dry run reports an error where a file has replaced a directory, but a real restore would continue.
+            # The dry run reports an error where a file has replaced a directory. A real restore would restore that
+            # path, so it counts as a difference.
             differences.append(Difference("restored", message["item"]))
     return differences
 
@@ -193,7 +197,9 @@ def include_patterns(differences: list[Difference]) -> list[str]:
     roots = set[PurePath]()
     for path in paths:
         if path not in folders_with_unchanged:
-            roots.add(next(root for root in (*reversed(path.parents), path) if root not in folders_with_unchanged))
+            # Use the topmost parent folder that has no unchanged files, or else the path itself.
+            candidates = (*reversed(path.parents), path)
+            roots.add(next(root for root in candidates if root not in folders_with_unchanged))
     if roots and not any(entry.action == "unchanged" for entry in differences):
         return ["/*"]
     # Special characters cannot be escaped safely, so they become wildcards. That is harmless: a pattern that matches
@@ -212,7 +218,7 @@ def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) 
             os.chdir(folder)
             os.setgroups([])
             # A shared folder belongs to the group root (0), which the child must not run as.
-            os.setgid(owner.st_gid or NOGROUP)
+            os.setgid(owner.st_gid or NOGROUP_GID)
             os.setuid(owner.st_uid)
             work()
         except BaseException as error:
@@ -222,8 +228,9 @@ def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) 
     os.close(write_fd)
     with os.fdopen(read_fd, errors="replace") as output:
         reason = output.read()
-    # The child can be killed by the owner, or by the kernel when memory is short.
-    if os.waitpid(child_pid, 0)[1] or reason:
+    # The status is nonzero only if the child was killed: by the owner, or by the kernel when memory is short.
+    _, wait_status = os.waitpid(child_pid, 0)
+    if wait_status or reason:
         raise HostError(f"the files cannot be put in place: {reason or 'the process that moves them was killed'}")
 
 

@@ -6,9 +6,9 @@ from holdfast.host.collectors import Data, read_host_state
 
 
 def collect(folder: str, state_folder: str) -> Data:
-    """Return the JSON files in ``folder``, and other facts about this host's backups, under these keys:
+    """Return the status of this host's backups, which is read from the files in ``folder``. The keys are:
 
-    - "note": the `BackupProgress` of `progress.py`, under its stored keys.
+    - "note": the state of this host's backups and restores; see `BackupProgress` in `progress.py`.
     - "checks": the last verification of each repository.
     - "sent": the last upload of the cluster's state to each off-site storage; see `Upload` in `cluster_state.py`.
     - "damaged": the number of damaged files that were moved out of the local repositories.
@@ -16,6 +16,7 @@ def collect(folder: str, state_folder: str) -> Data:
 
     Raises OSError if ``folder`` is missing.
     """
+    # Called only to raise the error for a missing folder.
     Path(folder).stat()
     documents = {"note": f"{folder}/note.json", "checks": f"{folder}/checks.json", "sent": f"{folder}/state.json"}
     damaged_count = sum(path.is_file() for path in Path(folder, "damaged").rglob("*"))

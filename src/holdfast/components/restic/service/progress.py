@@ -1,4 +1,4 @@
-"""State files and locks of this host's backups and restores. The next run and the probe read the state."""
+"""State files and locks of this host's backups and restores. The health probe reads the state files too."""
 
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
@@ -13,8 +13,9 @@ ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
 # Holds one status file per application. It records whether the application's files are complete on this host.
 RESTORE_STATUS_FOLDER = ROOT / "known"
-# While a new server restores the files, the status file holds this word, followed by one folder on each line.
-BEGUN = "begun"
+# While a new server restores the files, the status file holds `BEGUN`, followed by one folder on each line.
+# Afterwards it holds only `COMPLETE`.
+BEGUN, COMPLETE = "begun", "here"
 
 
 @stored_keys(
@@ -33,7 +34,7 @@ BEGUN = "begun"
 class BackupProgress:
     """The state of this host's backups and restores. Times are Unix times.
 
-    - ``round_started_at``: the start of the last round of backups.
+    - ``round_started_at``: the start of the last *round*, in which the host backs up each of its applications.
     - ``interrupted_restore``: the application whose restore has begun but not ended, or "".
     - ``folders``: the folders that were backed up by the last round that tried every repository.
 
@@ -77,15 +78,16 @@ def update_progress(**changes: Any) -> None:
 
 def set_restore_status(name: str, *restoring_folders: str) -> None:
     """Record that an application's files are complete, or that ``restoring_folders`` are being restored."""
-    files.replace(
-        RESTORE_STATUS_FOLDER / name, "\n".join((BEGUN, *restoring_folders)) if restoring_folders else "here"
-    )
+    status = "\n".join((BEGUN, *restoring_folders)) if restoring_folders else COMPLETE
+    files.replace(RESTORE_STATUS_FOLDER / name, status)
 
 
 def interrupted_folders(name: str) -> list[str]:
     """Return the application's folders that an interrupted restore to this new server has left incomplete."""
     path = RESTORE_STATUS_FOLDER / name
-    status, *folders = path.read_text().split("\n") if path.exists() else [""]
+    if not path.exists():
+        return []
+    status, *folders = path.read_text().split("\n")
     return folders if status == BEGUN else []
 
 

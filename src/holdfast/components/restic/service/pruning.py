@@ -1,9 +1,11 @@
 """Prune a repository without letting a malicious client cause a loss of data.
 
-A client may only add files. But it can add pack files full of garbage, with an index that claims they hold blobs
-which already exist. When restic prunes, it keeps an arbitrary duplicate without reading it, and deletes the
-others. It may thus keep the garbage and delete the real data. So each pack of a repository on this host gets a second
-hard link before a prune. The links are removed only when it is certain that no deleted pack was needed.
+Clients can only add files to a repository. But a client can add pack files full of garbage, with an index that
+claims they are duplicates of existing data. When restic prunes, it keeps an arbitrary duplicate without reading it,
+and deletes the others. It may thus keep the garbage and delete the real data.
+
+So before a local repository is pruned, each of its packs gets a second hard link, from which the pack can be put
+back. The links are removed only when it is certain that no deleted pack was needed.
 """
 
 import shutil
@@ -26,34 +28,35 @@ def prune(repository: Repository, *options: str) -> None:
     if not repository.is_local:
         restic(repository, *arguments)
         return
-    packs, held_packs = Path(repository.location, "data"), Path(f"{repository.location}.pruned")
-    was_interrupted = held_packs.exists()
-    link_all(packs, held_packs)
+    packs, spare_packs = Path(repository.location, "data"), Path(f"{repository.location}.pruned")
+    was_interrupted = spare_packs.exists()
+    link_all(packs, spare_packs)
     try:
         stdout = restic(repository, *arguments)
     except LockedError:
         # Nothing was deleted. Remove the links, or the next prune would assume an interruption and verify all data.
         if not was_interrupted:
-            shutil.rmtree(held_packs)
+            shutil.rmtree(spare_packs)
         raise
     if has_duplicates(stdout) or was_interrupted:
         try:
             check_data(repository)
         except HostError as error:
-            link_all(held_packs, packs)
+            link_all(spare_packs, packs)
             restic(repository, LONG_LOCK_WAIT, "repair", "index")
             raise HostError(f"{repository.label} is damaged, and nothing is pruned: {error}") from None
-    shutil.rmtree(held_packs)
+    shutil.rmtree(spare_packs)
 
 
 def has_duplicates(stdout: str) -> bool:
-    """Return whether the output of ``prune --verbose`` shows duplicates, or does not rule them out."""
+    """Return whether the output of ``prune --verbose`` shows duplicates; True if it lacks the usual statistics."""
     return "duplicates:" in stdout or "used:" not in stdout
 
 
 def link_all(source: Path, target: Path) -> None:
     """Hard-link all packs of ``source`` into ``target``, skipping existing ones. Raises OSError."""
     target.mkdir(mode=0o700, exist_ok=True)
+    # A pack is named after its SHA-256, which has 64 hexadecimal digits.
     for pack in source.glob(f"*/{64 * '[0-9a-f]'}"):
         link = target / pack.relative_to(source)
         link.parent.mkdir(mode=0o700, exist_ok=True)

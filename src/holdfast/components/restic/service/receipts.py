@@ -1,9 +1,10 @@
 """Receipts prove that a snapshot was made by a host of its application, and record whether it is complete.
 
-All hosts with files share the repository's key, so any of them can add a snapshot under any name. Each application
-therefore has a signing key, which only its own hosts and the repository hosts have. That key signs a snapshot's id,
-which is the hash of all its contents. That id is known only once the snapshot is stored, so the signature goes into
-the tags of a second, empty snapshot: the receipt.
+All hosts that back up files share the repository's key, so any of them can add a snapshot under any name. Each
+application therefore has a signing key, which only its own hosts and the repository hosts have.
+
+The signature covers the snapshot's id, which is the hash of all the snapshot's contents. The id is known only once
+the snapshot is stored, so the signature goes into the tags of a second, empty snapshot: the receipt.
 """
 
 import hmac

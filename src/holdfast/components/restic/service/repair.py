@@ -22,7 +22,7 @@ QUARANTINE = ROOT / "damaged"
 REINDEX_MARKER = ROOT / "index-owed"
 # A spare copy of the repository's config and keys, without which none of its data can be read.
 SPARE_KEYS = ROOT / "spare"
-# Every file but the config is named by the SHA-256 of its content. The files in the metadata folders are small,
+# A repository's files, except its config, are named by the SHA-256 of their content. Metadata files are small,
 # so they are verified here. Data files are only checked for being empty; the weekly verification finds other damage.
 METADATA_FOLDERS, DATA_FOLDER = ("keys", "locks", "snapshots", "index"), "data"
 INDEXED_FOLDERS = ("index", DATA_FOLDER)
@@ -37,7 +37,7 @@ def repair(folder: str = "") -> None:
             try:
                 repair_one(repository, root)
             except HostError as error:
-                # The next backup fails for the same reason, and reports it.
+                # Only print the error. The next backup will fail for the same reason, and report it to the operator.
                 print(error)
 
 
@@ -50,10 +50,9 @@ def remove_unused_caches() -> None:
 
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises HostError."""
-    reindex_marker, spare = (
-        path.with_name(f"{path.name}-{repository.database_set}") if repository.holds_databases else path
-        for path in (REINDEX_MARKER, SPARE_KEYS)
-    )
+    # Each repository on this host has its own marker and its own spare keys.
+    suffix = f"-{repository.database_set}" if repository.holds_databases else ""
+    reindex_marker, spare = Path(f"{REINDEX_MARKER}{suffix}"), Path(f"{SPARE_KEYS}{suffix}")
     quarantine_entry = None
     for file in find_damaged_files(root):
         if file.parent.name == "locks":

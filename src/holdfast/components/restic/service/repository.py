@@ -50,7 +50,7 @@ LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
 # `forget` and `prune` wait only briefly, because they delay this host's backups. A later run retries them.
 RETENTION_LOCK_WAIT = "--retry-lock=30s"
 # An off-site repository is divided into this many samples, and each verification reads one of them.
-SAMPLES = 20
+SAMPLE_COUNT = 20
 
 
 class NoRepositoryError(HostError):
@@ -73,7 +73,7 @@ class LockedError(HostError):
 )
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A snapshot: either the files of an ``application``, or a stream of a ``database`` (see `streams.py`).
+    """A snapshot: the files of an ``application``, or a *stream* (the output of a ``database``'s backup command).
 
     - ``is_undo``: the files were saved just before a restore.
     - ``kind`` and ``name``: a stream's kind ("full", "log" or "test") and its file name.
@@ -130,7 +130,7 @@ def run(
     """
     check_reachable(repository)
     key_file = DATABASE_KEY.format(repository.database_set) if repository.holds_databases else KEY
-    # The sealed repository holds the cluster's state, which is encrypted already; see `cluster_state.py`.
+    # A sealed repository needs no password, because its contents are encrypted already; see `cluster_state.py`.
     password_flag = "--insecure-no-password" if repository.is_sealed else f"--password-file={key_file}"
     tls = []
     if repository.certificates:
@@ -177,11 +177,12 @@ def check_result(repository: Repository, result: commands.Result) -> str:
     lines = extract_error_lines(result.stderr)
     errors = [line for line in lines if line.startswith("error: ") and not is_harmless(line)]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
-        # If a command whose output is being stored fails, restic's own error gives only the exit code.
+        # If restic stores the output of a command that fails, that command's error says more than restic's own.
         subprocess_errors = (
             [line for line in lines if line.startswith("subprocess ")] if "command failed" in result.stderr else []
         )
-        raise HostError(f"{repository.label}: {(subprocess_errors or errors or lines or [result.failure])[-1]}")
+        most_specific_errors = subprocess_errors or errors or lines or [result.failure]
+        raise HostError(f"{repository.label}: {most_specific_errors[-1]}")
     return result.stdout
 
 
@@ -247,7 +248,7 @@ def check_data(repository: Repository, sample: int = 0) -> None:
 
     Reading an off-site repository may cost money, so only one part of it is read. ``sample`` selects that part.
     """
-    subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
+    subset = f"--read-data-subset={sample % SAMPLE_COUNT + 1}/{SAMPLE_COUNT}"
     # The repository is not locked, so that backups can continue.
     restic(repository, "check", "--no-lock", "--read-data" if repository.is_local else subset)
 
@@ -255,7 +256,7 @@ def check_data(repository: Repository, sample: int = 0) -> None:
 def lock_option(repository: Repository) -> str:
     """Return the lock option for reading a repository: ``--no-lock`` if another process has locked it.
 
-    That process may be dead. If it is alive, it prunes only old backups, never the one that is being read.
+    Ignoring the lock is safe: its holder is either dead, or prunes only old backups, never the one being read.
     """
     try:
         restic(repository, SHORT_LOCK_WAIT, "cat", "config")
@@ -308,7 +309,8 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
         if all(entry.get(key) for key in ("tags", "summary", "paths")):
             snapshot = parse_snapshot(entry)
             # A receipt names its backup by the full id, and a test result by the short id of 8 digits.
-            if backup_id := snapshot.tags.get("receipt", snapshot.name[:8] if snapshot.kind == "test" else ""):
+            tested_id = snapshot.name[:8] if snapshot.kind == "test" else ""
+            if backup_id := snapshot.tags.get("receipt", tested_id):
                 attachments[backup_id].append(snapshot)
             else:
                 backups[entry["id"]] = snapshot
@@ -325,8 +327,8 @@ def with_receipts(backup: Snapshot, attachments: Sequence[Snapshot], repository:
     """Return a backup of files with its ``fault`` set: unsigned, incomplete or none, according to its receipts."""
     fault = backup.fault or receipts.UNSIGNED
     for receipt in attachments:
-        # A host without the signing key trusts the receipts of a remote repository. It only lists those snapshots, or
-        # expires them in an off-site storage, where a forger could delete them anyway.
+        # A host without the signing key trusts the receipts of a remote repository. That is safe: such a host only
+        # lists the snapshots, or expires them in an off-site storage, where a forger could delete them anyway.
         if receipts.is_genuine(backup.application, receipt.tags, trust_without_key=not repository.is_local):
             fault = "" if receipt.tags.get("complete") == "yes" else receipts.INCOMPLETE
     return replace(backup, fault=fault, attachments=tuple(receipt.id for receipt in attachments))
@@ -344,9 +346,9 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
 def fetch_snapshots_json(repository: Repository) -> str:
     """Return restic's JSON list of snapshots. Raises HostError.
 
-    The query may time out although it makes progress: every uncached snapshot takes several round trips, and
-    archiving a binlog adds two snapshots a minute. So the query is repeated while each attempt adds snapshots to the
-    cache. A longer timeout would instead let one hung repository delay the archiving to all others.
+    A repository may have thousands of snapshots, and each uncached one takes several round trips. So after a timeout
+    the query is repeated, as long as each attempt adds snapshots to the cache. With a longer timeout instead, one
+    hung repository would delay the backups to all others.
     """
     while True:
         cached_before = cached_snapshots()
@@ -374,6 +376,7 @@ def parse_snapshot(entry: dict[str, Any]) -> Snapshot:
         entry["short_id"], entry.get("hostname", ""), started_at, ended_at, paths, *sizes, fault=fault
     )
     tag_values = dict(tag.split("=", 1) for tag in tags if "=" in tag)
+    # The first tag of a file backup is the application's name. All tags of a database's stream are KEY=VALUE.
     if "=" not in tags[0]:
         file_count = summary.get("total_files_processed", 0)
         return replace(

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path, PurePath
+from typing import NamedTuple
 
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
@@ -41,6 +42,13 @@ REPEATED_WITHIN_S = DAY_S
 RestoreSource = tuple[Repository, Snapshot, Application]
 
 
+class BackupChoice(NamedTuple):
+    """A backup that was chosen for a restore, and the repository that holds it."""
+
+    repository: Repository
+    backup: Snapshot
+
+
 def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
     """On a new server, restore the empty folders of an application.
 
@@ -57,13 +65,13 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         set_restore_status(name, *empty_folders)
         notes = [note for source in sources for note in restore_folders(*source, only_missing=False, was_empty=True)]
         notes += add_newer_files(name, sources, math.inf, only_missing=False)
-        backup_time = format_utc_second(choice[1].started_at)
-        print(f"the files of {name} are those of {backup_time}, from {choice[0].label}", *notes, sep="; ")
+        backup_time = format_utc_second(choice.backup.started_at)
+        print(f"the files of {name} are those of {backup_time}, from {choice.repository.label}", *notes, sep="; ")
     set_restore_status(name)
     start_upkeep()
 
 
-def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
+def find_newest_backup(name: str, may_be_empty: bool) -> BackupChoice | None:
     """Return an application's newest backup; None if it has none, or an operator has rejected that backup.
 
     Raises HostError if a repository does not answer, unless ``may_be_empty`` is set.
@@ -72,20 +80,25 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
         listings = list_repositories(read_settings().file_repositories)
         errors = [listing.error for listing in listings if listing.error]
         if not errors or may_be_empty:
-            # A new server's clock may be behind, so backups dated in the future count too. Such a backup wins only if
-            # it is more trustworthy, so the ranks are compared without their last element, the time.
+            # A new server's clock may be behind, so backups dated in the future count too. Such a backup is preferred
+            # only if it is more trustworthy, not because it is newer.
             choices = filter(None, (find_best_backup(name, listings, before) for before in (time.time(), math.inf)))
-            best = max(choices, key=lambda choice: backup_rank(choice[1])[:-1], default=None)
-            return None if best and (ROOT / f"reject-{best[1].id}").exists() else best
+            best = max(choices, key=lambda choice: trust_rank(choice.backup), default=None)
+            return None if best and (ROOT / f"reject-{best.backup.id}").exists() else best
     hint = f"to use only the other repositories, run this on {read_settings().host}: {PROGRAM} first {name} --empty"
     raise HostError(f"cannot determine whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
 
 
-def backup_rank(backup: Snapshot) -> tuple[bool, bool, float]:
-    """Return the sort key for choosing a backup: signed over unsigned, complete over incomplete, then the newest."""
+def trust_rank(backup: Snapshot) -> tuple[bool, bool]:
+    """Return a sort key that ranks signed backups above unsigned ones, and then complete above incomplete ones."""
     is_signed = backup.fault not in (UNSIGNED, REPAIRED)
     is_complete = backup.is_undo or backup.fault in ("", UNSIGNED)
-    return is_signed, is_complete, backup.started_at
+    return is_signed, is_complete
+
+
+def choice_rank(choice: BackupChoice) -> tuple[bool, bool, float]:
+    """Return the sort key for choosing a backup: the most trustworthy backups win, and among those the newest."""
+    return (*trust_rank(choice.backup), choice.backup.started_at)
 
 
 def is_unverified(backup: Snapshot) -> bool:
@@ -135,8 +148,8 @@ def find_best_backup(
     latest_time: float,
     undo: bool = False,
     only_this_host: bool = False,
-) -> tuple[Repository, Snapshot] | None:
-    """Return an application's best backup (see `backup_rank`) up to ``latest_time``, and its repository.
+) -> BackupChoice | None:
+    """Return an application's best backup (see `choice_rank`) up to ``latest_time``, and its repository.
 
     ``undo`` selects undo backups (made before restores) instead of regular ones. Unless ``only_this_host`` is set,
     other hosts' backups of the shared folders count too, because the application's hosts may have changed since.
@@ -144,24 +157,24 @@ def find_best_backup(
     host, application = read_settings().host, read_settings().applications.get(name)
     shared = set(application.shared_folders if application else ())
     candidates = (
-        (listing.repository, snapshot)
+        BackupChoice(listing.repository, snapshot)
         for listing in listings
         for snapshot in listing.snapshots
         if (snapshot.application, snapshot.is_undo) == (name, undo) and snapshot.started_at <= latest_time
         if snapshot.host == host or (not only_this_host and shared.intersection(snapshot.paths))
     )
-    return max(candidates, key=lambda pair: backup_rank(pair[1]), default=None)
+    return max(candidates, key=choice_rank, default=None)
 
 
 def split_by_source(
-    name: str, choice: tuple[Repository, Snapshot], application: Application, latest_time: float
+    name: str, choice: BackupChoice, application: Application, latest_time: float
 ) -> Iterator[RestoreSource]:
     """Yield the backups to restore from, each with the folders that it supplies.
 
     ``choice`` is the selected backup. If another host made it, it supplies only the shared folders. The other folders
     then come from the best backup that this host made.
     """
-    if choice[1].host == read_settings().host:
+    if choice.backup.host == read_settings().host:
         yield (*choice, application)
         return
     shared_folders = tuple(folder for folder in application.folders if folder in application.shared_folders)
@@ -170,7 +183,7 @@ def split_by_source(
     if not local_folders:
         return
     listings = list_repositories(read_settings().file_repositories)
-    if local_choice := find_best_backup(name, listings, latest_time, choice[1].is_undo, only_this_host=True):
+    if local_choice := find_best_backup(name, listings, latest_time, choice.backup.is_undo, only_this_host=True):
         yield (*local_choice, replace(application, folders=local_folders))
 
 
@@ -189,7 +202,8 @@ def restore(name: str, target: str, only_missing: bool) -> None:
         raise HostError(f"the files of {name} were never restored here")
     keyword_times = {"latest": time.time(), UNDO: undo_times.get(name)}
     latest_time = keyword_times.get(target) or datetime.fromisoformat(target).timestamp()
-    repository, backup = choice = resolve_target(name, target, latest_time, site_folder)
+    choice = resolve_target(name, target, latest_time, site_folder)
+    repository, backup = choice
     sources = list(split_by_source(name, choice, application, latest_time))
     refuse_unverified(sources)
     # Save the current files even when resuming a restore, because the application may have received uploads since.
@@ -225,13 +239,13 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     finish_restore(name, "; ".join((message, *notes)))
 
 
-def resolve_target(name: str, target: str, latest_time: float, site_folder: str) -> tuple[Repository, Snapshot]:
+def resolve_target(name: str, target: str, latest_time: float, site_folder: str) -> BackupChoice:
     """Return the backup for ``target``. If that is a time, undo backups are candidates too. Raises HostError."""
     listings = list_repositories(repositories_in_folder(read_settings().file_repositories, site_folder))
-    regular_backup = target != UNDO and find_best_backup(name, listings, latest_time)
-    undo_backup = target != "latest" and find_best_backup(name, listings, latest_time, undo=True)
+    regular_backup = None if target == UNDO else find_best_backup(name, listings, latest_time)
+    undo_backup = None if target == "latest" else find_best_backup(name, listings, latest_time, undo=True)
     if choices := [choice for choice in (regular_backup, undo_backup) if choice]:
-        return max(choices, key=lambda pair: backup_rank(pair[1]))
+        return max(choices, key=choice_rank)
     errors = "".join(f"; {listing.error}" for listing in listings if listing.error)
     raise HostError(f"no backup of this host's files of {name} is that old{errors}")
 
@@ -249,7 +263,7 @@ def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> S
     if repository.label in failures:
         return None
     choice = find_best_backup(name, list_repositories([repository]), time.time(), undo=True, only_this_host=True)
-    return choice[1] if choice else None
+    return choice.backup if choice else None
 
 
 def matches_backup(repository: Repository, backup: Snapshot, application: Application) -> bool:
@@ -273,7 +287,7 @@ def finish_restore(name: str, message: str) -> None:
 def path_before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
     """Return the path that a shared folder had before it was shared, if a backup's ``paths`` include it; else "".
 
-    `shared_folder_paths` in `model/folders.py` explains how a shared folder is named.
+    A shared folder is named APPLICATION+FOLDER, or just APPLICATION if FOLDER is the name of its mount point.
     """
     if folder not in application.shared_folders or folder in application.volumes:
         return ""
@@ -343,7 +357,7 @@ def restore_folders(
         restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{backup_path}")
         if only_missing:
             changes = list_differences(repository, *restore_args, "--target", folder, *options)
-            count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
+            count = len({change.item for change in changes if not os.path.lexists(folder + change.item)})
             notes.append(f"files restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
         if folder in application.volumes:
             restore_volume(repository, restore_args, Path(folder), options, application)
@@ -364,8 +378,8 @@ def restore_folders(
         Path(folder).mkdir(parents=True, exist_ok=True)
         wrapper = no_symlinks_wrapper(application)
         restic(repository, *restore_args, "--quiet", "--target", folder, *options, wrapper=wrapper)
-        # The user may have another UID on a new server. Before the application's first start the user does not
-        # exist, and systemd changes the folder's owner at that start.
+        # Set the owner, because the user may have another UID on a new server. A failure is ignored: the user does
+        # not exist before the application's first start, and systemd sets the folder's owner at that start.
         chown = ("chown", "-hR", f"{application.user}:{application.user}", "--", folder)
         commands.run((*no_symlinks_wrapper(application), *chown), DATA_STALL)
     # The files must be on disk before a state file records them as restored.
