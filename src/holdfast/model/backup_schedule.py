@@ -64,6 +64,7 @@ def retention_start(backup_times: Iterable[float], now: float, keep_s: float) ->
     jump of the clock expires many backups at once.
     """
     start = now - keep_s
+    # Walk back through the backups. Each overlong pause moves the start back by its excess over a normal pause.
     next_time = now
     for previous_time in sorted((moment for moment in backup_times if moment <= now), reverse=True):
         if next_time - MAX_PAUSE_S <= start:

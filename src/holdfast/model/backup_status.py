@@ -70,7 +70,7 @@ def restore_test_warnings(tests: RestoreTests) -> Iterator[CodedWarning]:
 
 
 def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
-    """Return the time of the last successful restore test as a fact for a reading, or {} if no test has run.
+    """Return the time of the last successful restore test as an entry of `Reading.facts`; {} if no test has run.
 
     The name of the fact is "proven". `backup_tasks.restore_test_task` reads it to detect that its test has passed.
     """
@@ -79,7 +79,7 @@ def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
 
 
 def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
-    """Return the reason why a repository lacks the cluster's state, or "".
+    """Return the reason why a repository lacks the cluster's state (its vault and releases), or "".
 
     ``upload`` is the record of the last upload. Its key "why" holds the error. Its key "foreign" is true if the
     repository belongs to a cluster with another vault.

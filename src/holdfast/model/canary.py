@@ -7,7 +7,7 @@ from enum import StrEnum
 class Verdict(StrEnum):
     """The outcome of a canary test.
 
-    ``LOCKED`` means that the file survived, but only because of a lock that will expire.
+    ``LOCKED`` means that the file could not be deleted, but only because of an object lock that will expire.
     """
 
     DELETABLE = "deletable"

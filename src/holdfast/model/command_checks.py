@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding
 
+# An escaped character, or a string in single or double quotes.
 _QUOTED = r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\""""
 _WORD = re.compile(rf"(?:{_QUOTED}|\S)+")
-# Shell operators, special only outside quotes. A single & inside a word is part of a URL.
+# Shell operators, ~/ and wildcards, which are special only outside quotes. A single & inside a word is part of a URL.
 _OPERATOR = re.compile(r"&&|&$|[|;<>]+|^~/|/\*$|(^|/)\*\.\w+$")
 # Shell expansions, which also apply inside double quotes.
 _EXPANSION = re.compile(r"\$[A-Z_]+\b|\$\{[A-Z_]+\}|\$(?=[A-Za-z_{(])|`")
@@ -22,10 +23,13 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
     words = _WORD.findall(line)
     for index, word in enumerate(words):
         # Five words are enough for a shell and its options.
-        is_script = _SHELL_CALL.search(" ".join(words[max(index - 5, 0) : index]))
+        preceding_words = " ".join(words[max(index - 5, 0) : index])
+        is_script = _SHELL_CALL.search(preceding_words)
         # A shell would expand nothing that is escaped or in single quotes.
-        expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", word))
-        if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", word)):
+        expandable_text = re.sub(r"\\.|'[^']*'", "", word)
+        unquoted_text = re.sub(_QUOTED, "_", word)
+        expansion = None if is_script else _EXPANSION.search(expandable_text)
+        if shell_syntax := expansion or _OPERATOR.search(unquoted_text):
             # The message shows only the shell syntax, because the rest of the word may be a secret.
             message = (
                 f"no shell runs the command: the program gets {quote_input(shell_syntax[0])} as a literal argument"
@@ -44,6 +48,7 @@ def script_findings(script: str, location: str) -> Iterator[Finding]:
     # Skip a script with a here-document or with $(…) inside double quotes, because those follow other quoting rules.
     if "<<" in script or re.search(r'"[^"]*\$\([^)]*"', script):
         return
+    # Replace quoted strings and comments by a placeholder. Any quote that remains is never closed.
     unquoted = re.sub(rf"(?s){_QUOTED}|(?<!\S)#[^\n]*", "_", script).strip()
     if re.search("['\"]", unquoted) or unquoted.count("`") % 2 or unquoted.count("(") > unquoted.count(")"):
         yield Finding("a quote or bracket is never closed: the shell will refuse this command", location, "close it")

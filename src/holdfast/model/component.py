@@ -1,4 +1,7 @@
-"""The offers and needs that connect components, and the context that each member receives."""
+"""The offers and needs that connect components, and the context that each member receives.
+
+A *member* is one component on one host. It *offers* services to other members, and *needs* services from them.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -14,7 +17,7 @@ from holdfast.model.terms import Terms
 Protocol = Literal["tcp", "udp", "vrrp"]
 # The interface that carries a host's address in a cluster with WireGuard.
 TUNNEL_INTERFACE = "wg-holdfast"
-# The *.nft files in this folder are also loaded when a host reloads its firewall after a flush.
+# The folder for additional *.nft files. They are loaded too when a host restores its firewall after a flush.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
 # The largest packet that the tunnel sends between public addresses. It equals the smallest MTU that providers use.
 TUNNEL_PACKET_BYTES = 1400

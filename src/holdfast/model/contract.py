@@ -1,4 +1,8 @@
-"""The contract between the core and a component: everything that an engine's folder can export."""
+"""The contract between the core and a component: everything that an engine's folder can export.
+
+A *member* is one component on one host, and a *reading* is the result of its health checks. An *apply* is a run of
+`holdfast apply`.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -38,7 +42,7 @@ class Rules:
     """Engine-specific rules and facts about a spec, for `holdfast check`.
 
     - ``check``: returns the errors in a layer.
-    - ``check_references``: returns the errors that depend on the vault. They stop only `holdfast check` and plans,
+    - ``check_references``: returns the errors in references to secrets. They stop only `holdfast check` and plans,
       because `holdfast secret set` and `holdfast join` must work while a secret is missing.
     - ``weaknesses``: returns the findings in a layer that has no errors.
     - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
@@ -66,7 +70,7 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Leading:
-    """How one member leads the others. An apply changes the leader last, after a switchover.
+    """The rules of an engine that has a leader. An apply changes the leader last, after a switchover.
 
     - ``roles``: the roles that the leader's readings report.
     - ``standby_roles``: the roles of the members that the leader relies on. After interrupting one member, an apply
@@ -77,10 +81,10 @@ class Leading:
     - ``violations``: unsafe states of the group as a whole, such as two leaders.
     - ``irreplaceable_reason``: given the readings of all other members, the reason why a member cannot be replaced
       by an empty one now (the quorum or the last copy of the data would be lost); "" if it can.
-    - ``begin_term``: the command that tells one host the new term, and thus which site is in charge from now on.
+    - ``begin_term``: the command that tells one host which of two sites takes writes from now on; see `Term`.
     - ``open_gate``: the command that lets a host serve without waiting for other hosts to confirm that its site is in
       charge. It is run when the other site is removed from the cluster.
-    - ``applies_to``: whether a layer has a leader. For other layers, the design replaces this value by the default.
+    - ``applies_to``: whether a layer has a leader. A layer without one gets an empty `Leading` instead.
 
     With two sites, ``violations`` and ``irreplaceable_reason`` receive the members of one site.
     """
@@ -171,7 +175,7 @@ class BackupTasks:
     - ``dump(context, database, target, name)``: the command that restores a copy, and prints its database ``name``
       as SQL.
     - ``restore_files(context, layer, target, only_missing, requested_at)``: restores an application's files.
-    - ``state_copies``: the off-site copies of the cluster's state.
+    - ``state_copies``: the off-site copies of the cluster's state (its vault and releases).
     - ``storage_keys``: the folder with a member's credentials for off-site storages, in files named NUMBER.OPTION.
 
     The argument ``database`` names a whole database server, as in `Member.component`.
@@ -222,8 +226,8 @@ class Diagnostics:
     """An engine's help in explaining an outage or a slow cluster: `holdfast diagnose`, `holdfast drill load`.
 
     - ``symptoms``: the meaning of the engine's journal lines.
-    - ``inspections(context)``: the measurements that show whether this member holds up requests now.
-    - ``traffic(context, sample_bytes)``: an edge's collector of requests, in the buckets of `model/traffic.py`.
+    - ``inspections(context)``: the measurements that show whether this member is delaying requests.
+    - ``traffic(context, sample_bytes)``: the call that counts the requests in an edge's log; see `model/traffic.py`.
     - ``log_files(context)``: glob patterns of the member's logs that are not in the journal.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
     - ``migration_stall(context, database)``: a probe that estimates how long a migration of that database would stop
@@ -259,10 +263,10 @@ class Monitoring:
 class Component:
     """Holdfast's support for one engine. Only ``name`` and ``build`` are required.
 
-    A component has one instance for each layer that it serves or runs beside. A component that the cluster file does
-    not name has at most one instance, whose layer has no hosts and is named after the component.
+    A component has one `Instance` for each layer that it serves or runs beside. A helper component, which no layer
+    of the cluster file names, has at most one instance. Its layer is a placeholder without hosts.
 
-    - ``build``: returns the parts of a member.
+    - ``build``: returns the parts of a member: its packages, files, units and so on.
     - ``declare``: returns the offers and needs of a member.
     - ``place``: returns the hosts that the component runs on; by default those of the layer.
     - ``probes``: returns the health checks of a member.
@@ -274,7 +278,7 @@ class Component:
     - ``two_sites``: whether it may be used with two sites. If so, it must either copy its data to the
       standby site, or have no data that must be copied.
     - ``options``: the pydantic model of its layer's options.
-    - ``beside_kind``: a kind of layer that another engine serves. The component runs beside each such layer.
+    - ``beside_kind``: for a helper of other engines, the kind of layer that it accompanies, such as "database".
     - ``vital``: whether customers depend on it. A non-vital component makes a cluster degraded at worst, never down,
       and blocks neither an apply nor a drill.
     - ``system``: whether it is set up before all other components on every host.

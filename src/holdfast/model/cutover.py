@@ -1,10 +1,15 @@
-"""The record that decides whether the old site or the cluster takes writes, and the rules by which it changes.
+"""The state machine of a cutover, which moves an application's writes from its old server to the cluster.
 
     following → verifying → holding → closing → fenced → committed
         ↑───────────┴──────────┘         └─────────┴→ reopening → following
 
-There is one record, on the old server. It is written before each action that it names, so the old site is closed in
-the states `FENCED` and `COMMITTED`, and the cluster opens only after it has read `COMMITTED`. That state is final.
+While *following*, copy jobs keep the cluster's data up to date. A cutover verifies those copies, makes the edge hosts
+hold requests back, and closes (*fences*) the old site against writes. A job or an edge host *votes* to report that it
+has finished its work for the current state.
+
+The state is stored in a single `Record` on the old server, and each state is recorded before its action begins. The
+old site is therefore closed in the states `FENCED` and `COMMITTED`. The cluster opens only after it has read
+`COMMITTED`, which is final.
 
 The old server may have Python 3.8, so this module uses nothing newer.
 """
@@ -21,7 +26,7 @@ PAUSED_STATES = (HOLDING, CLOSING, FENCED, REOPENING)
 DATABASE_JOB = "database"
 # A verification is cancelled if the operator's command has not asked about it for this long.
 VERIFICATION_LEASE_S = 30.0
-# How long the edges get to start holding requests. An edge that is late can only forward to the fenced site.
+# How long the edges get to start holding requests. A late edge does no harm: the old site is fenced anyway.
 HOLD_WAIT_S = 4.0
 
 
@@ -30,11 +35,12 @@ class Record:
     """The state of a live import.
 
     - ``attempt``: counts the cutovers that were begun.
-    - ``jobs``: the copies that must vote, once for the verification and once for their last changes.
-    - ``edges``: the hosts that vote when they hold requests. One that does not vote in the verification is dropped.
+    - ``jobs``: the copy jobs. Each must vote twice: when it has verified its copy, and when it has the last changes.
+    - ``edges``: the edge hosts, which vote once they hold requests. A host that does not vote during the
+      verification is removed from this list.
     - ``votes``: the jobs or edges that have finished their work for this state of this attempt.
     - ``deadline_s`` and ``paused_at_s``: times on the old server's monotonic clock during the boot ``boot_id``.
-    - ``pause_limit_s``: the longest permitted pause.
+    - ``pause_limit_s``: the longest permitted pause, which is the time for which visitors' requests are held.
     - ``pause_s``: the length of the pause that ended with the commit.
     - ``failure``: why the latest attempt is, or was, cancelled.
     """
@@ -69,13 +75,21 @@ def begin_attempt(
     if record.state != FOLLOWING or record.is_aborting:
         return record
     deadline_s = now_s + VERIFICATION_LEASE_S
-    return Record(VERIFYING, record.attempt + 1, jobs, edges, (), boot_id, deadline_s, pause_limit_s=pause_limit_s)
+    return Record(
+        VERIFYING,
+        record.attempt + 1,
+        jobs,
+        edges,
+        boot_id=boot_id,
+        deadline_s=deadline_s,
+        pause_limit_s=pause_limit_s,
+    )
 
 
 def proceed(record: Record, may_pause: bool, now_s: float) -> Record:
-    """Renew a verification's lease, or with ``may_pause`` begin the pause if all jobs have verified their copies.
+    """Begin the pause if ``may_pause`` is set and all jobs have verified their copies; otherwise extend the deadline.
 
-    Only the operator's command does this, so that no pause begins long after that command was interrupted.
+    Only the operator's command calls this function, so that no pause begins long after that command was interrupted.
     """
     if record.state != VERIFYING or record.failure or record.is_aborting:
         return record
@@ -100,9 +114,9 @@ def request_abort(record: Record) -> Record:
 
 
 def advance(record: Record, boot_id: str, now_s: float) -> Record:
-    """Return the record after all that follows from its votes and from the time.
+    """Return the record in its next state if the votes, a failure or the time call for one; otherwise unchanged.
 
-    The caller leaves `CLOSING` and `REOPENING` itself, when it has closed or reopened the old site.
+    The caller itself moves on from `CLOSING` and `REOPENING`, once it has closed or reopened the old site.
     """
     if record.state in (PREPARING, FOLLOWING):
         return record.enter(ABORTED) if record.is_aborting else record
@@ -110,10 +124,10 @@ def advance(record: Record, boot_id: str, now_s: float) -> Record:
         return record
     failure = _find_failure(record, boot_id, now_s)
     if failure:
-        return replace(record.enter(REOPENING if record.state in (CLOSING, FENCED) else FOLLOWING), failure=failure)
-    if record.state == HOLDING and (
-        set(record.edges) <= set(record.votes) or now_s > record.paused_at_s + HOLD_WAIT_S
-    ):
+        next_state = REOPENING if record.state in (CLOSING, FENCED) else FOLLOWING
+        return replace(record.enter(next_state), failure=failure)
+    have_all_edges_voted = set(record.edges) <= set(record.votes)
+    if record.state == HOLDING and (have_all_edges_voted or now_s > record.paused_at_s + HOLD_WAIT_S):
         return record.enter(CLOSING)
     if record.state == FENCED and not record.missing_jobs:
         return replace(record.enter(COMMITTED), pause_s=now_s - record.paused_at_s)

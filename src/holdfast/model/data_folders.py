@@ -31,7 +31,7 @@ class DataFolderOptions(Section):
 
     @property
     def kept_folders(self) -> tuple[str, ...]:
-        """The folders that are backed up, imported and exported: ``files``, and the absolute `kept_volumes`."""
+        """The folders that are backed up, imported and exported: those in ``files`` and in `kept_volumes`."""
         return (*self.files, *self.kept_volumes)
 
     @property
@@ -41,11 +41,11 @@ class DataFolderOptions(Section):
 
     @property
     def shareable_folders(self) -> tuple[str, ...]:
-        """Those of `kept_folders` that all hosts share if there is a layer of kind ``files``."""
+        """The entries of `kept_folders` that all hosts share if there is a layer of kind ``files``."""
         folders = (folder for folder in self.files if folder not in (*self.local, "."))
         return (*folders, *(path for path in self.kept_volumes if self.volumes[path] == "shared"))
 
     @property
     def closes_files_within_s(self) -> float:
-        """How long it may go on writing to open files in its shared folders once its site is no longer in charge."""
+        """How long the application may keep writing to open files in shared folders after a switch between sites."""
         return 0.0

@@ -4,7 +4,7 @@ from enum import IntEnum
 
 
 class Debian(IntEnum):
-    """A release of Debian, by its number. Clusters cannot run on Debian 12; a lab uses it for an old server."""
+    """A release of Debian, by its number. Debian 12 cannot run a cluster; it only simulates a legacy server."""
 
     BOOKWORM = 12
     TRIXIE = 13

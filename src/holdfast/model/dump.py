@@ -13,11 +13,12 @@ from typing import Any, TypeAlias, TypeVar
 from holdfast.model.errors import KnownError
 
 T = TypeVar("T")
-# The size of one batch. In a cluster that replicates whole transactions, it is also the size of a transaction.
+# The size of a batch of INSERTs. If a cluster replicates whole transactions, it is also the size of a transaction.
 BATCH_BYTES = 2**20
 # The longest statement or row that a database accepts. Without a limit, a small compressed file could fill memory.
 STATEMENT_BYTES_MAX = 2**30
-# A trial import names its account and its database by appending this to the application's account name.
+# A trial import loads a dump into a temporary database. That database and its account are named after the
+# application's account, with this suffix.
 TRIAL_SUFFIX = "-trial"
 TRUNCATED_MESSAGE = "the dump is truncated: its last lines are missing. Export or copy it again"
 _WHITESPACE = re.compile(rb"\s*+")
@@ -122,11 +123,12 @@ class Dumps:
     - ``count(database, tables)``: counts the rows of each loaded table before it is published. The count is
       None for a missing table. Tables that ``load`` skips on purpose are omitted.
     - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
-    - ``load_target(database)``: names the temporary database for a real import; a trial import does not use it.
+    - ``load_target(database)``: names the temporary database that a real import, as opposed to a trial, loads into.
       The field is None if the engine loads the dump straight into the application's database, in a transaction.
     - ``texts(dump, table)``: yields the text values in a table's rows.
     - ``load_with_edits``: returns a variant of ``load`` that edits the text values.
-    - ``table_export_command``: prints a dump of one table on the old server. Its database and name are appended.
+    - ``table_export_command``: prints a dump of one table on the old server. The caller appends the names of the
+      database and the table.
     """
 
     recognizes: Callable[[bytes], bool]

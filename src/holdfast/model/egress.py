@@ -12,7 +12,7 @@ class UntrustedUser:
     Within the cluster it may reach only public ports, the member's ports, and some services that the member needs.
 
     - ``allowed_kinds``: the kinds of service that it may reach, among those that the member needs.
-    - ``ids``: the first and last UID of a range of additional users, without names, that run the same code.
+    - ``ids``: the first and last of a range of additional UIDs that run the same code, as in a container.
     - ``layer``: the layer that the code belongs to.
     - ``blocked_ports``: TCP ports that it may not reach anywhere, not even outside the cluster.
     - ``local_ports``: further ports of the cluster that it may reach on this host's loopback address.

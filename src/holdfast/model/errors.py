@@ -11,10 +11,13 @@ class Exit(IntEnum):
     ERROR = 1
     USAGE = 2
     DEGRADED = 3
+    # A safety rule is violated, for example by two leaders.
     UNSAFE = 4
     UNKNOWN = 5
     DRIFT = 6
+    # Holdfast does not suit the project, or a server does not meet the requirements.
     UNFIT = 7
+    # Somebody else is changing the cluster.
     LOCKED = 75
     INTERRUPTED = 130
 

@@ -111,9 +111,9 @@ class Fault:
     - ``title``: the action, as one sentence in the present tense. ``{hosts}`` stands for the affected hosts.
     - ``target``: the default target; a drill may override it.
     - ``promise``: one sentence that says what must remain true despite the fault.
-    - ``diagnosis``: the correct diagnosis afterwards, as one sentence with ``{hosts}``.
+    - ``diagnosis``: the cause that a diagnosis should find afterwards, as one sentence with ``{hosts}``.
     - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
-    - ``codes``: the codes of the known disasters that it simulates, such as ``A1``.
+    - ``codes``: the IDs of the failure scenarios that it simulates, such as ``A1``.
     - ``hold_s``: how long it stays active; a drill may override this.
     - ``needs``: the hypervisor capabilities that it uses. If there are none, SSH access is enough to inject it.
     - ``is_drill``: whether it is offered as a drill even if it has no ``codes``.

@@ -13,6 +13,7 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, WithJsonSchema
 
+# Regular expressions for names.
 INTERFACE = "(?=.*[A-Za-z])[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}"
 PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
 _DNS_LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -20,7 +21,7 @@ DOMAIN = rf"(?=.{{1,253}}$){_DNS_LABEL}(\.{_DNS_LABEL})*"
 VARIABLE = "[A-Za-z_][A-Za-z0-9_]*"
 # Some images read variables with dots, such as discovery.type.
 IMAGE_VARIABLE = "[A-Za-z_][A-Za-z0-9_.]*"
-# Excludes #, because clients never send a fragment.
+# Printable ASCII characters except #, because clients never send a fragment.
 URL_PATH = '/[!"$-~]{0,2000}'
 TEXT_MAX_BYTES = 100_000
 # Command prefixes that systemd interprets, for example as "run with more privileges" or "ignore failure".
@@ -190,7 +191,7 @@ def check_command(value: str) -> str:
         raise FieldError(f"cannot be split into words: {str(error).lower()}", "close every quote") from None
     if "\n" in line:
         raise FieldError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
-    _check_program(argv[0] if argv else "", " …" if argv[1:] else "")
+    _check_program(argv[0] if argv else "", arguments_placeholder=" …" if len(argv) > 1 else "")
     return line
 
 
@@ -238,10 +239,13 @@ def size_validator(example: str, units: tuple[str, ...], special_value: str = ""
         match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
         # The message repeats the value only if it looks like a size.
         suffix = f", not {quote_input(text)}" if match else ""
-        # For the hint, a short number without a unit is assumed to have the unit of the example. A long number
-        # probably counts bytes, so no unit is assumed for it.
-        unit = match and (match[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
-        equivalent = _convert_size(float(match[1]), unit, units) if match and unit else ""
+        equivalent = ""
+        if match:
+            # For the hint, a short number without a unit is assumed to have the unit of the example. A long number
+            # probably counts bytes, so no unit is assumed for it.
+            assumed_unit = example.lstrip("0123456789") if len(text) < 5 else ""
+            if unit := match[2] or assumed_unit:
+                equivalent = _convert_size(float(match[1]), unit, units)
         general_hint = f"give a whole number above 0 and one of the units {', '.join(units)}"
         hint = f"write {equivalent}" if equivalent else general_hint
         raise FieldError(f"must be a size such as {example}{suffix}", hint)
@@ -293,7 +297,8 @@ def check_document_root(value: str) -> str:
 
 
 def _check_port(server: str) -> str:
-    if not 1 <= int(server.partition(":")[2] or 1) <= 65535:
+    _, _, port = server.partition(":")
+    if port and not 1 <= int(port) <= 65535:
         raise FieldError(f"must have a port from 1 to 65535, not {quote_input(server)}")
     return server
 
@@ -330,7 +335,7 @@ DataFolders = Annotated[
 LocalFolders = Annotated[
     tuple[SubFolder, ...], Field(description="The directories in `files` that are not shared: each host has its own.")
 ]
-# An absolute path in a container. The length leaves room for a prefix in a file name.
+# An absolute path in a container. Its length is limited because the path becomes part of a file name on the host.
 ImagePath = Annotated[
     str,
     matching(

@@ -1,8 +1,8 @@
 """Which layer of an engine has the engine's standard paths, users and ports.
 
-Some engines used to allow only one layer, which had the standard ones whatever its name was. That *first* layer keeps
-them when others come and go, and theirs are derived from their names. A cluster file does not tell which layer came
-first, so the vault records it.
+Several layers may use the same engine. The layer that was set up *first* has the standard paths, users and ports,
+whatever its name is, and keeps them when other layers are added or removed. The other layers derive theirs from their
+names. A cluster file does not tell which layer came first, so the vault records it.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -10,10 +10,12 @@ from collections.abc import Collection, Iterator, Mapping
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Layer, Options, Spec
 
-# PREFIX + ENGINE holds the first layer's name. PREFIX + ENGINE + _FIXED exists once the engine has had another layer.
-# Until then its only layer may be renamed, and keeps its data.
-FIRST_LAYER_PREFIX, _FIXED = "vault/first-layer/", "/fixed"
-# `check` refuses database layers whose names have the same hash below this number.
+# The vault key with this prefix and an engine's name holds the name of the engine's first layer.
+FIRST_LAYER_PREFIX = "vault/first-layer/"
+# The same key with this suffix exists once the engine has had a second layer. Until then, the engine's only layer may
+# be renamed without losing its data.
+_FIXED_SUFFIX = "/fixed"
+# The names of database layers are hashed into this many slots. `holdfast check` refuses two names in the same slot.
 _PORT_SLOTS = 200
 
 
@@ -34,19 +36,15 @@ def port_slot(layer: Layer) -> int:
 def find_first_layers(spec: Spec, vault: Mapping[str, str], applied_members: Collection[str]) -> dict[str, str]:
     """Return the first layer's name by engine, for `Spec.first_layers`.
 
-    A vault of version 1.0.0 has no record. The first layer is then the one among ``applied_members``, the names of
-    the members of the last apply.
+    A vault of version 1.0.0 does not record first layers. The first layer is then the one whose name is in
+    ``applied_members``, the names of the members that the last apply has set up.
     """
     first_layers = {}
-    for engine, layers in group_by_key((layer.engine, layer) for layer in _layers(spec)).items():
+    for engine, layers in group_by_key((layer.engine, layer) for layer in _eligible_layers(spec)).items():
         key = f"{FIRST_LAYER_PREFIX}{engine}"
-        if len(layers) > 1 or key + _FIXED in vault:
-            # A layer with secrets under its own name has run on another engine until now.
+        if len(layers) > 1 or key + _FIXED_SUFFIX in vault:
             applied_names = (
-                layer.name
-                for layer in layers
-                if layer.name in applied_members
-                and not any(name.startswith(f"{layer.kind}-{layer.name}/") for name in vault)
+                layer.name for layer in layers if layer.name in applied_members and not _has_own_secrets(layer, vault)
             )
             first_layers[engine] = vault.get(key) or next(applied_names, layers[0].kind)
     return first_layers
@@ -54,18 +52,26 @@ def find_first_layers(spec: Spec, vault: Mapping[str, str], applied_members: Col
 
 def first_layer_records(spec: Spec) -> Iterator[tuple[str, str]]:
     """Yield the names and values that the vault must keep for `find_first_layers`."""
-    for layer in _layers(spec):
+    for layer in _eligible_layers(spec):
         key = f"{FIRST_LAYER_PREFIX}{layer.engine}"
         yield key, _first_layer_name(spec, layer)
         if distinguishing_name(spec, layer):
-            yield key + _FIXED, "yes"
+            yield key + _FIXED_SUFFIX, "yes"
 
 
-def _layers(spec: Spec) -> list[Layer]:
+def _has_own_secrets(layer: Layer, vault: Mapping[str, str]) -> bool:
+    """Return whether the vault has secrets under a layer's name. Such a layer has used another engine until now."""
+    return any(name.startswith(f"{layer.kind}-{layer.name}/") for name in vault)
+
+
+def _eligible_layers(spec: Spec) -> list[Layer]:
     return [layer for layer in spec.layers.values() if isinstance(layer.options, FirstLayerOptions)]
 
 
 def _first_layer_name(spec: Spec, layer: Layer) -> str:
-    """Return the first layer of a layer's engine. If several begin together, it is the one named after its kind."""
-    has_others = any(other.engine == layer.engine and other.name != layer.name for other in _layers(spec))
+    """Return the name of the first layer of the engine that ``layer`` uses.
+
+    If several layers are set up at once, the one that is named after its kind, such as "database", counts as first.
+    """
+    has_others = any(other.engine == layer.engine and other.name != layer.name for other in _eligible_layers(spec))
     return spec.first_layers.get(layer.engine, layer.kind if has_others else layer.name)

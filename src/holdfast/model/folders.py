@@ -12,7 +12,7 @@ from pydantic import Field
 from holdfast.model.spec import ApplicationOptions, Layer, Options, Spec
 from holdfast.model.volumes import FIRST_ID, ID_RANGES, IDS_PER_APP, LOCAL_ROOT, folder_name, is_volume
 
-# The parent of all mount points. Only root can write to it, so no entry can be an untrusted symlink.
+# The parent of all mount points. Only root can write to it, so no other user can plant a symlink there.
 MOUNT_ROOT = "/srv/files"
 # An application's user has the same UID on every host, because a shared folder stores numeric owners only.
 # The range is in the middle of the system UIDs (100 to 999), because Debian's tools allocate from both ends.
@@ -42,11 +42,11 @@ def mount_point(layer_name: str) -> str:
 def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     """Map each shared folder of an application, as written in its options, to its path under the mount point."""
     layers_by_folder = ApplicationOptions.of(application).shared_files(spec)
-    # The main folder has the same name as the `kind: files` layer. Under the mount point it is stored as
+    # A folder that is named like the `kind: files` layer is the application's main folder, and is stored as
     # APPLICATION. Any other folder is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain
     # a plus sign.
-    namesakes = (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer)
-    main_folder = next((folder for folder in namesakes if not is_volume(folder)), "")
+    main_candidates = (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer)
+    main_folder = next((folder for folder in main_candidates if not is_volume(folder)), "")
     paths = {}
     for folder, layer in layers_by_folder.items():
         name = application.name if folder == main_folder else folder_name(application.name, folder)
@@ -78,7 +78,7 @@ def application_uid(application: Layer) -> int:
 
 
 def first_container_id(application: Layer) -> int:
-    """Return the user and group ID on the host of root in an application's containers. Their other IDs follow it."""
+    """Return the first host UID and GID of an application's containers. The containers' root is mapped to it."""
     return FIRST_ID + IDS_PER_APP * application.name_hash(ID_RANGES)
 
 

@@ -11,7 +11,7 @@ class History:
     still in use. Once all writers use the new member, it *catches up* on what the old one has received meanwhile.
 
     - ``files``: the files to copy when seeding, in order. A file must come after the files that it refers to.
-    - ``immutable_files``: files that never change once they have their name. Catching up adds the missing ones.
+    - ``immutable_files``: files that never change after they are created. Catching up adds the missing ones.
     - ``keys``: files that hold the encryption keys for their directory tree. If such a file differs between the two
       hosts, that tree is skipped when catching up.
     - ``lock``: the path to lock with flock(2) in order to block the member's own maintenance.

@@ -14,7 +14,10 @@ MANAGED_SETTINGS = ("error_log", "open_basedir", "session.save_handler", "sessio
 SETS_MANAGED_SETTING = re.compile(
     rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, MANAGED_SETTINGS))})[ \t=].*\n?"
 )
-_SETTING = re.compile(r"""(?i)php_(value|flag)\s+([\w.]+)\s+(?:"([^"]*)"|'([^']*)'|(\S+))""")
+_SETTING = re.compile(
+    r"(?i)php_(?P<type>value|flag)\s+(?P<name>[\w.]+)\s+"
+    r"""(?:"(?P<double_quoted>[^"]*)"|'(?P<single_quoted>[^']*)'|(?P<unquoted>\S+))"""
+)
 # Matches an <IfModule> section that applies wherever PHP runs. Sections for PHP 4 and 5 no longer have any effect.
 _ACTIVE_IF_MODULE = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")
 
@@ -56,8 +59,8 @@ def parse_directives(text: str) -> Iterator[Line]:
             if directive.startswith("<") and not directive.startswith("</"):
                 sections.append(directive)
             yield Line(start_line_number, directive, tuple(sections))
-            if directive.startswith("</"):
-                del sections[-1:]
+            if directive.startswith("</") and sections:
+                sections.pop()
         directive, start_line_number = "", number + 1
 
 
@@ -66,9 +69,9 @@ def parse_php_settings(text: str) -> Iterator[Setting]:
     for line in parse_directives(text):
         if_module_sections = [section for section in line.sections if section.lower().startswith("<ifmodule")]
         if (match := _SETTING.match(line.text)) and all(map(_ACTIVE_IF_MODULE.match, if_module_sections)):
-            value = match[3] or match[4] or match[5] or ""
-            if match[1].lower() == "flag":
+            value = match["double_quoted"] or match["single_quoted"] or match["unquoted"] or ""
+            if match["type"].lower() == "flag":
                 value = "1" if value.lower() in ("on", "1") else "0"
             is_conditional = len(if_module_sections) < len(line.sections)
             # In Apache, the value "none" clears a setting.
-            yield Setting(line.number, match[2], "" if value.lower() == "none" else value, is_conditional)
+            yield Setting(line.number, match["name"], "" if value.lower() == "none" else value, is_conditional)

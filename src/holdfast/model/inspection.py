@@ -1,7 +1,7 @@
-"""Inspections: what a component contributes to `holdfast diagnose` about the present state of one member.
+"""Inspections: the measurements that `holdfast diagnose` takes on one member (a component on a host).
 
-Like a probe, an inspection has a collector that runs on the member's host, and a pure reader. Unlike a probe, it runs
-only on request, and it asks whether requests are held up rather than whether the member is healthy.
+Like a health probe, an inspection collects data on the member's host, and has a pure function that interprets the
+data. Unlike a probe, it runs only on demand, and it looks for causes of slow or failed requests.
 """
 
 from collections.abc import Callable
@@ -20,29 +20,30 @@ class Stage(IntEnum):
     DATABASE = 3
     CACHE = 4
     FILES = 5
+    # A service outside the cluster, such as an API or a mail service.
     OUTSIDE = 6
     HOST = 7
 
 
 class Strength(IntEnum):
-    """How firmly a measurement ties a suspect to failed or slow requests."""
+    """How strong the evidence is that a `Suspect` causes failed or slow requests."""
 
     # Unusual, but it also occurs while all is well: a long transaction that blocks nobody, a weakened setting.
     WEAK = 0
     # A resource is exhausted, or work is queueing. That may be the effect of something else.
     SATURATED = 1
-    # Work is blocked or refused right now, and the measurement shows by what.
+    # Work is blocked or refused right now, and the measurement shows the cause.
     DECISIVE = 2
 
 
 @dataclass(frozen=True, slots=True)
 class Suspect:
-    """A possible cause of failed or slow requests. Its texts state only what was measured, and only what is current.
+    """A possible cause of failed or slow requests. Its texts report current measurements only, and no guesses.
 
     - ``summary``: one sentence of at most about 110 characters that names the host, such as "session 812 of user shop
       on b has been idle in a transaction for 41 s and blocks 7 others".
-    - ``evidence``: up to three further lines. Statements have no values (`model.activity.redact_statement`).
-    - ``next_command``: the command that shows more, or that ends the trouble.
+    - ``evidence``: up to three further lines. Values in SQL statements are masked (`activity.redact_statement`).
+    - ``next_command``: a command with which the operator can get details, or fix the problem.
     - ``age_s``: for how long the condition has lasted; None if that is not known.
     - ``stage``: where the trouble lies, if that is not the stage of the inspection.
     """
@@ -59,8 +60,9 @@ class Suspect:
 class Observation:
     """The result of an inspection. A member that is merely busy has no ``suspects``.
 
-    ``figures`` are up to three short measurements, such as "12 of 500 connections", the most telling one first. Those
-    of a layer's members share one line, so a member that serves no requests, such as an idle replica, gives none.
+    ``figures`` are up to three short measurements, such as "12 of 500 connections", the most important one first. The
+    figures of all members of a layer are printed on one line. To keep that line short, a member that serves no
+    requests, such as an idle replica, reports none.
     """
 
     figures: tuple[str, ...] = ()
@@ -69,7 +71,7 @@ class Observation:
 
 @dataclass(frozen=True, slots=True)
 class Inspection:
-    """A look at one member's load and errors.
+    """A measurement of one member's load and errors.
 
     - ``collect``: runs as root on the member's host, under the rules for `Probe.collect`.
       It should end within a second, including any pause between two samples of a counter.

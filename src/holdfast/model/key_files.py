@@ -26,7 +26,7 @@ class KeyFormat:
 def _is_unencrypted_private_key(text: str) -> bool:
     load = load_ssh_private_key if "OPENSSH" in text else load_pem_private_key
     try:
-        load(text.encode(), None)
+        load(text.encode(), password=None)
     except (TypeError, ValueError, UnsupportedAlgorithm):
         return False
     return True

@@ -1,19 +1,36 @@
-"""The result of `holdfast diagnose`: findings that may explain the present trouble, and their weights."""
+"""The result of `holdfast diagnose`: possible causes of slow or failed requests, ranked by weight."""
 
 from dataclasses import dataclass
 from typing import Any
 
 from holdfast.model.inspection import Stage
 
-# The scale of weights. A lead's stage is added, so that of two equal leads the deeper one wins.
-UNSAFE, HOST_DOWN, DECISIVE, SICK_SERVICE, SATURATED, NEW_ERROR, EFFECT, UNUSUAL = 120, 100, 80, 70, 56, 54, 44, 20
+# The base weights of leads. The number of a lead's `Stage` is added, so that of two otherwise equal leads, the one
+# further along the path of a request ranks higher.
+# A safety rule is violated, for example by two leaders.
+UNSAFE = 120
+HOST_DOWN = 100
+# A measurement shows what is blocking requests.
+DECISIVE = 80
+# A service is down or degraded through a fault of its own. A lead with a lower weight is reported as weak.
+SICK_SERVICE = 70
+# A resource is exhausted.
+SATURATED = 56
+# A log has a new kind of error.
+NEW_ERROR = 54
+# The finding is probably the effect of another problem.
+EFFECT = 44
+# The finding is unusual, but also occurs while all is well.
+UNUSUAL = 20
 
 
 @dataclass(frozen=True, slots=True)
 class Lead:
-    """A finding that may explain the trouble. ``kind`` is "member", "measurement", "log", "change" or "surge".
+    """A finding that may explain slow or failed requests.
 
-    ``hosts`` are all hosts with the same finding; the texts are about the first. It began ``age_s`` ago.
+    - ``kind``: "member", "measurement", "log", "change" or "surge".
+    - ``hosts``: all hosts with the same finding. ``summary`` and ``evidence`` describe the first of them.
+    - ``age_s``: how long ago the condition began; None if that is unknown.
     """
 
     weight: int
@@ -35,16 +52,18 @@ class Lead:
             "hosts": list(self.hosts),
             "evidence": list(self.evidence),
             "next": self.next_command,
-            "since_s": self.age_s and round(self.age_s),
+            "since_s": round(self.age_s) if self.age_s else self.age_s,
             "weak": self.weight < SICK_SERVICE,
         }
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The most likely cause, if any lead is good enough, and the other leads, the most telling first.
+    """The ranked leads of a diagnosis.
 
-    ``components`` are those that the affected requests pass; all, if no request is affected.
+    - ``cause``: the most likely cause; None if no lead has enough weight.
+    - ``others``: the remaining leads, the most important first.
+    - ``components``: the components that the affected requests pass through; all of them if no request is affected.
     """
 
     cause: Lead | None

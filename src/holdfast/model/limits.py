@@ -1,9 +1,11 @@
-"""Limits: resources that run out, and dates that approach. Members report them as facts.
+"""Limits: resources that can run out, and expiry dates.
+
+Health probes report them in `Reading.facts`, under these keys:
 
 - ``share of NAME``: the used share of a resource, from 0 to 1.
-- ``days left for NAME``: when that resource runs out, if its trend continues (`host/limits.py`).
-- ``days until NAME ends``: a fixed date.
-- ``days_left``: when the first of the host's internal certificates expires.
+- ``days left for NAME``: the days until that resource runs out, if its trend continues (`host/limits.py`).
+- ``days until NAME ends``: the days until a fixed date.
+- ``days_left``: the days until the first of the host's internal certificates expires.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -11,9 +13,10 @@ from dataclasses import dataclass
 
 from holdfast.model.warnings import Code, CodedWarning
 
-# Widening the key of a large table takes planning, so the warning comes early.
+# The thresholds for a warning. They are early because some remedies take planning, such as a wider type for the IDs
+# of a large table.
 NEAR_SHARE, NEAR_DAYS = 0.75, 30
-# Limits are ordered by their share; one that is this far away in time ranks like a resource that is half used.
+# In a sorted list, a limit with this many days left ranks equal to a resource that is half used.
 _HALF_USED_DAYS = 30
 
 
@@ -28,7 +31,7 @@ class Limit:
 
     @property
     def nearness(self) -> float:
-        """The rank in a list: 0 is far away, and 1 is reached."""
+        """How near the limit is, for sorting: from 0 (far away) to 1 (reached)."""
         by_time = 0.0 if self.days_left is None else _HALF_USED_DAYS / (_HALF_USED_DAYS + max(0, self.days_left))
         return max(self.share or 0.0, by_time)
 
@@ -44,7 +47,8 @@ class Limit:
 def read_limits(facts: Mapping[str, str], host: str = "") -> Iterator[Limit]:
     """Yield the limits among a member's facts."""
     for fact, value in facts.items():
-        if (name := fact.removeprefix("share of ")) != fact:
+        if fact.startswith("share of "):
+            name = fact.removeprefix("share of ")
             days_left = facts.get(f"days left for {name}")
             yield Limit(name, float(value), None if days_left is None else int(days_left), host)
         elif fact.startswith("days until ") and fact.endswith(" ends"):

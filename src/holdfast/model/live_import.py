@@ -1,7 +1,9 @@
-"""A live import: an application's database and files follow an old server until a cutover.
+"""A live import: an application's database and files are replicated from an old server until a cutover.
 
-This module has the description of such an import, and the interface that a database engine implements for it. It
-needs only the standard library, because servers use it too.
+This module has the description of such an import, and the interface that a database engine implements for it. To
+*follow* the old server means to copy its data, and then to keep applying its changes.
+
+Servers import this module too, so it uses only the standard library.
 """
 
 import json
@@ -12,8 +14,9 @@ from typing import Any, Protocol
 
 # The prefix of the vault keys that hold a `LiveImport` as JSON. The application's name follows it.
 LIVE_IMPORT_PREFIX = "vault/live-import/"
-# The arguments of a hook: where the application's visitors go. See `hooks_folder`.
+# What happens to visitors' requests: they are forwarded to the old server, held back, or served by the cluster.
 FORWARD, HOLD, OPEN = "forward", "hold", "open"
+# The range of local ports for SSH tunnels to old databases.
 FIRST_TUNNEL_PORT, TUNNEL_PORT_COUNT = 26000, 300
 
 
@@ -25,7 +28,7 @@ class LiveImport:
     - ``ssh_name``: the old server's name as the operator gave it.
     - ``address``, ``ssh_port``, ``ssh_user``, ``host_key``: how the cluster's hosts reach the old server.
     - ``site_url``: where the edge forwards visitors, as ``http[s]://ADDRESS:PORT``.
-    - ``verifies_site``: whether the edge demands a publicly trusted certificate for each visitor's host name there.
+    - ``verifies_site``: whether the old site must present a publicly trusted certificate for the requested name.
     - ``database``, ``database_address``, ``database_port``: the old database, as the old server reaches it.
       The name is "" if the application has no database.
     - ``folders``: maps each of the application's folders to its path on the old server.
@@ -34,7 +37,8 @@ class LiveImport:
     If the old server is a host of another Holdfast cluster, ``ssh_name`` is its name there, and these are set too:
 
     - ``cluster_file``: that cluster's file, relative to the folder of this one.
-    - ``mounted_folders``: the shared folders to which it writes. ``folders`` then has the host's local copies.
+    - ``mounted_folders``: the shared folders that the old application writes to. ``folders`` then holds the paths of
+      their copies on the old server's own disk.
     - ``check_copy``: the command that checks whether those copies are up to date.
     """
 
@@ -58,7 +62,7 @@ class LiveImport:
 
     @property
     def database_endpoint(self) -> str:
-        """The far end of the tunnel, as ``ADDRESS:PORT``."""
+        """The old database, at the far end of the SSH tunnel, as ``ADDRESS:PORT``."""
         return f"{self.database_address}:{self.database_port}"
 
     @property
@@ -79,12 +83,12 @@ def live_imports_in(vault: Mapping[str, Any]) -> dict[str, LiveImport]:
 
 
 def tunnel_port(application: str) -> int:
-    """Return the port on 127.0.0.1 of the database's hosts that leads to an application's old database."""
+    """Return the local port through which the cluster's database hosts reach an application's old database."""
     return FIRST_TUNNEL_PORT + zlib.crc32(application.encode()) % TUNNEL_PORT_COUNT
 
 
 def hooks_folder(application: str) -> str:
-    """Return the folder of the programs that switch an application on one host. Any component may add one.
+    """Return the folder of the hooks that change an application's mode on one host. Any component may add one.
 
     Root runs them with the argument `FORWARD`, `HOLD` or `OPEN`. They must be idempotent.
     """
@@ -92,7 +96,7 @@ def hooks_folder(application: str) -> str:
 
 
 def opened_file(live_import: LiveImport) -> str:
-    """Return the file that exists on a host once it knows that the cutover is committed. Anyone can test for it."""
+    """Return the marker file that a host creates when it learns that the cutover is committed. All users see it."""
     return f"/var/lib/holdfast-live-import/{live_import.application}-{live_import.token}.open"
 
 
@@ -164,7 +168,7 @@ class Examination:
 
 @dataclass(frozen=True, slots=True)
 class FollowJob:
-    """What a `Follower` is to do.
+    """The parameters of a `Follower`.
 
     - ``token``: see `LiveImport`. Use it in the names of everything that is created on the old server.
     - ``source_database`` and ``source_port``: as in `Examination`. For `Follower.examine`, "" and 0 mean unknown.
@@ -186,7 +190,7 @@ class FollowJob:
 
 @dataclass(frozen=True, slots=True)
 class FollowState:
-    """How far a copy has come.
+    """The progress of a copy.
 
     - ``is_copied``: whether the first copy is complete, with its indexes, so that only changes remain to be applied.
     - ``lag_s``: the age of the oldest change that has not been applied; None if it is unknown.
@@ -213,12 +217,16 @@ class Fence:
 
 
 class Follower(Protocol):
-    """A database engine's side of a live import. It is constructed from a `FollowJob`, the old and the new `Shell`.
+    """A database engine's side of a live import.
 
-    Every method is idempotent, may be killed at any moment, and raises HostError. It keeps its progress in the
-    databases, because the next call may come on another host. All but `examine` run as root on a database host, and
-    all but `is_leader` only on the leader's. The old server's answers, schema and rows are untrusted;
-    an engine that must trust them warns of that in `examine`.
+    Its constructor takes a `FollowJob`, a `Shell` on the old server, and a `Shell` on the new one.
+
+    Every method is idempotent, may be killed at any moment, and raises HostError on failure. Progress is stored in
+    the databases, because the next call may be made on another host. `examine` runs on the operator's computer, and
+    `is_leader` on any database host. All other methods run as root on the leader's host.
+
+    The old server's answers, schema and rows are untrusted. An engine that has to trust them must return a warning
+    from `examine`.
     """
 
     def examine(self) -> Examination:
@@ -237,13 +245,13 @@ class Follower(Protocol):
         """Compare the schemas and the checksums of all tables, while the old site writes. Return the differences."""
 
     def prepare_cutover(self) -> Fence:
-        """Do all slow work that the application needs, catch up, and return the fence for the old database."""
+        """Do all slow preparations before requests are held, catch up, and return the fence for the old database."""
 
     def drain(self, timeout_s: float) -> None:
         """Apply the last changes of the fenced database, and copy whatever replication omits, such as sequences.
 
-        On return, all of it survives the loss of this host, and the application can write. The old site may still
-        reopen instead; `follow` must then be able to continue.
+        On return, the data would survive the loss of this host, and the application can write. The cutover may still
+        be cancelled afterwards; `follow` must then be able to continue.
         """
 
     def stop(self, *, keep_data: bool) -> None:

@@ -1,9 +1,10 @@
 """Reduce log lines to templates: messages without their values, so that lines of one kind can be counted together.
 
-This runs on the servers, so that log text, which may hold personal data, need not leave them. That rules out Drain3,
-the usual library for the purpose: Debian has no package of it. Besides, its last release (0.9.11) is of 2022, and
-pins old versions of jsonpickle and cachetools. What is left of its method here is masking, then grouping by the first
-words.
+The method is a simplified form of the Drain algorithm: mask the values, then group the lines by their first words.
+
+The code runs on the servers, so that log text, which may hold personal data, need not leave them. It cannot use
+Drain3, the usual library, because Debian has no package of it. Drain3's last release (0.9.11, from 2022) also pins
+old versions of jsonpickle and cachetools.
 """
 
 import ipaddress
@@ -15,7 +16,10 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 MAX_MESSAGE_LENGTH = 220
-_MAX_INPUT_LENGTH, _KEY_WORDS = 1000, 12
+_MAX_INPUT_LENGTH = 1000
+# Messages are grouped by this many of their first words.
+_KEY_WORD_COUNT = 12
+_SYSLOG_ERROR_LEVEL = 3
 
 ERROR_WORDS = re.compile(
     r"error|exception|fail|cannot|can't|could not|couldn't|unable|denied|corrupt|invalid|refuse|no space|no such|"
@@ -37,18 +41,18 @@ STACK_FRAME = re.compile(r"""^\s*(from \S+:\d+|at \S.*:\d+\)?$|File ".*", line \
 _NO_MESSAGE = re.compile(
     r"^\s|^\W*$|^Traceback \(|^During handling of|^The above exception|^Stack trace:|Exception in (ASGI|thread)"
 )
-# The lines of an access log only repeat the symptom.
+# A line of an access log. It shows that a request failed, but not why.
 _ACCESS_LINE = re.compile(
     r"""\b(?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) /\S*(?: HTTP/[\d.]+)?"? \d{3}\b|^request failed with \d{3} """
 )
 _TERMINAL_ESCAPE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*)|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-# Times, process IDs, a database's client, and a web server's wrapping around the message of an application.
+# Prefixes to remove: times, process IDs, USER@DATABASE, and a web server's introduction to an application's message.
 _PREFIX = re.compile(
     r"^(?:\[?\d[\w/-]{7,10}[T ]+[\d:.,]+(?:Z| ?[+-]\d\d:?\d\d| UTC)?\]?\s*|\[\d+\]:?\s*|\d+ (?=\[)|"
     r"\d+:[A-Z] \d\d \w{3} [\d :.]+ [#*.-] |"
     r"[\w\[\]]+@[\w\[\]]+ (?:[\d.]+ |\[local\] )?(?=[A-Z]+:)|AH\d+: Got error '|(?:NOTICE: )?PHP message: )+"
 )
-# Stack traces, the details in which a database quotes data, the client's address, and the folder of a release.
+# Other text to remove: stack traces, database details that quote data, the client's address, and release folders.
 _CLUTTER = re.compile(
     r"(?:^|\\n|\s)(?:Stack trace:|(?:DETAIL|STATEMENT|CONTEXT|HINT|QUERY|SQL|LINE \d+):(?: |$)).*|'?, client \S+$|"
     r"/opt/holdfast/[\w-]+/releases/\w+/"
@@ -61,19 +65,29 @@ _BEFORE_NAME = re.compile(
     r"changed to) $",
     re.IGNORECASE,
 )
+# Patterns of sensitive text, each with its replacement.
 _SENSITIVE = (
+    # The login and the query string of a URL.
     (re.compile(r"(?<=://)[^/\s@]+@|(?<=[\w/]\?)[^\s'\"]+"), "*"),
+    # Mail addresses.
     (re.compile(r"[\w.+%-]{1,64}@[\w-]{1,63}\.[\w.-]{0,99}[a-z]{2}\b(?<!\.service)"), "*@*"),
+    # Values that follow a name such as "password" or "user".
     (re.compile(r"(?i)((?:passw|pwd|secret|token|api.?key|authorization|cookie)\w{0,20}['\"]?\s?[:=]).*"), r"\1*"),
     (re.compile(r"(?i)((?:key|auth|session|user|name|mail)\w{0,20}=|bearer )\S+"), r"\1*"),
+    # API keys such as sk_live_….
     (re.compile(r"\b[a-z]{2,4}_(?:live|test)_\w+"), "*"),
+    # The value in PostgreSQL's "Key (column)=(value)".
     (re.compile(r"(?<=\)=\()[^)]*"), "*"),
+    # Random tokens.
     (re.compile(r"(?<![\w+=])(?=[\w+=-]{0,30}\d[\w+=-]{0,30}\d)[A-Za-z0-9+=-]{16,}"), "*"),
+    # Long numbers, such as phone and card numbers.
     (re.compile(r"\b\d(?:[ -]?\d){6,}\b(?! bytes)"), "*"),
+    # Public IPv6 addresses.
     (re.compile(r"\b[23][0-9a-f]{3}(?:::?[0-9a-f]{1,4}){2,7}\b"), "*"),
 )
-# An address with a low port is usually a server's. Any other is usually a visitor's.
+# An IPv4 address that is probably a visitor's. An address followed by a port below 10000 is usually a server's.
 _BARE_ADDRESS = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b(?!:\d{1,4}\b| port)")
+# A word with one of these characters is a value, such as a number or a path.
 _VARIABLE_CHARACTER = re.compile(r"[\d/*]")
 
 
@@ -87,7 +101,10 @@ class Severity(IntEnum):
 
 @dataclass(slots=True)
 class Template:
-    """The lines of one kind from one unit or file. ``message`` is the newest one, masked; times are Unix times."""
+    """A group of similar lines from one unit or file.
+
+    ``message`` is the newest line, with its values masked. ``times_s`` has the Unix time of each line.
+    """
 
     source: str
     message: str
@@ -100,7 +117,7 @@ def group_lines(lines: Iterable[tuple[float, str, int, str]]) -> list[Template]:
     templates: dict[tuple[str, str], Template] = {}
     for time_s, source, level, text in sorted(lines, reverse=True):
         if message := extract_message(text):
-            words = _QUOTED.sub(_mask_quoted, message).split()[:_KEY_WORDS]
+            words = _QUOTED.sub(_mask_quoted, message).split()[:_KEY_WORD_COUNT]
             key = source, " ".join("*" if _VARIABLE_CHARACTER.search(word) else word for word in words)
             if key not in templates:
                 templates[key] = Template(source, mask_values(message), _judge_severity(message, level))
@@ -109,7 +126,7 @@ def group_lines(lines: Iterable[tuple[float, str, int, str]]) -> list[Template]:
 
 
 def extract_message(text: str) -> str:
-    """Return the message of a log entry on one line; "" if it has none. A traceback gives its exception."""
+    """Return the message of a log entry on one line; "" if it has none. For a traceback, return the exception."""
     if text.startswith("{"):
         with suppress(ValueError, AttributeError, RecursionError):
             fields = json.loads(text)
@@ -117,7 +134,9 @@ def extract_message(text: str) -> str:
             text = ": ".join(str(fields[name]) for name in names if fields.get(name))
     is_traceback = "Traceback (most recent call last)" in text
     lines = text.rstrip().split("\n")
-    for line in reversed(lines[-20:]) if is_traceback else lines[:1]:
+    # A traceback ends with its exception. Any other entry has its message on the first line.
+    candidate_lines = reversed(lines[-20:]) if is_traceback else lines[:1]
+    for line in candidate_lines:
         message = _PREFIX.sub("", _TERMINAL_ESCAPE.sub("", line[:_MAX_INPUT_LENGTH]))
         request = _ACCESS_LINE.search(message)
         is_access_line = request and not ERROR_WORDS.search(message[: request.start()])
@@ -127,9 +146,10 @@ def extract_message(text: str) -> str:
 
 
 def mask_values(message: str) -> str:
-    """Return a message with * in place of quoted data, secrets, long numbers, and mail and visitors' addresses.
+    """Return a message with * in place of quoted data, secrets, long numbers, mail addresses and visitors' IPs.
 
-    Names of tables, files and the like stay, as do error codes. A name in running text cannot be recognized.
+    Error codes and the names of tables, files and the like are kept. A person's name is kept too unless it is quoted,
+    because it cannot be recognized.
     """
     masked = _BARE_ADDRESS.sub(_mask_public_address, _QUOTED.sub(_mask_quoted, message))
     for pattern, replacement in _SENSITIVE:
@@ -142,7 +162,7 @@ def _mask_quoted(match: re.Match[str]) -> str:
     follows_keyword = _BEFORE_NAME.search(match.string[: match.start()])
     if re.fullmatch(r"[\w./$-]+", text) and (follows_keyword or text.startswith("/") or text in ("on", "off")):
         return match[0]
-    # Drivers quote the server's error message.
+    # A quoted error message is kept, because database drivers report the server's errors in that form.
     is_sentence = text.count(" ") >= 2 and not text.istitle()
     if is_sentence and (ERROR_WORDS.search(text) or _WARNING_WORDS.search(text)):
         return f"{quote}{_QUOTED.sub(_mask_quoted, text)}{quote}"
@@ -157,12 +177,12 @@ def _mask_public_address(match: re.Match[str]) -> str:
 
 
 def _judge_severity(message: str, level: int) -> Severity:
-    """Judge by the words first: most programs log everything at one syslog level."""
-    # The name of a logger says nothing of its lines.
+    """Return a message's severity. Its words count first, because most programs use only one syslog level."""
+    # A logger name such as "uvicorn.error" does not mean that the line is an error.
     message = re.sub(r"\b\w+\.error:", "", message)
     if re.search(r"(?i)^.{0,30}\b(?:deprecated|debug)\b", message):
         return Severity.PLAIN
     if FATAL_WORDS.search(message) or ERROR_WORDS.search(message):
         is_labelled_harmless = re.search(r"(?i)^.{0,30}\b(?:info|note|notice|log|warn|warning)\b", message)
         return Severity.WARNING if is_labelled_harmless else Severity.ERROR
-    return Severity.WARNING if level <= 3 or _WARNING_WORDS.search(message) else Severity.PLAIN
+    return Severity.WARNING if level <= _SYSLOG_ERROR_LEVEL or _WARNING_WORDS.search(message) else Severity.PLAIN

@@ -8,9 +8,9 @@ from typing import Any
 # syslog's levels, most severe first. A line's level is an index into this tuple.
 LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
 # Matches a URL path that may hold a login token, as a password reset link does. Only group 1 may be logged:
-# it is the part of the path before the suspect segment.
+# it is the part of the path before the segment that may be the token.
 SENSITIVE_PATH = (
-    # The suspect path segment must not be the name of a file.
+    # That segment is not the name of a file.
     r"^([^?]*?/)(?![^/?;]*\.[a-z0-9]{2,5}(?:\?|$))(?:"
     # It either contains a long word or a UUID,
     r"[^/?]*?\b(?:\w{16}|\w{4}-\w{4}-\w{12})"

@@ -13,8 +13,11 @@ class MailState(StrEnum):
     """Why a mail is still queued. Only a waiting mail is sent automatically."""
 
     WAITING = "waiting"
+    # The mail service has rejected the mail permanently.
     REFUSED = "refused"
+    # The application has exceeded its hourly limit.
     HELD = "held"
+    # The application is configured with `mail: catch`, so its mail never leaves the host.
     CAUGHT = "caught"
 
 

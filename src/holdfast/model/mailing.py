@@ -12,7 +12,7 @@ _ALTERNATIVE_PORTS = (2465, 2525, 2587)
 
 
 def mail_mode_of(spec: Spec, layer: Layer) -> str:
-    """Return how the relay handles a layer's mail: "send" or "catch"; "" if it accepts no mail from the layer."""
+    """Return how the relay handles a layer's mail: "send", "catch" (keep it on the host), or "" (refuse it)."""
     if not isinstance(layer.options, ApplicationOptions):
         return ""
     # Sending needs a mail service, whereas catching does not.
@@ -29,9 +29,12 @@ def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if options.mail_domains or not spec.mail:
         return options.mail_domains
     others = (other for other in spec.layers.values() if other.name != layer.name)
-    is_only_sender = all(mail_mode_of(spec, other) != "send" or ServiceOptions.of(other).clients for other in others)
+    other_senders = (other for other in others if mail_mode_of(spec, other) == "send")
+    # A layer that has ``clients`` is an internal service.
+    if all(ServiceOptions.of(sender).clients for sender in other_senders):
+        return spec.mail.domains
     return tuple(
-        domain for domain in spec.mail.domains if is_only_sender or {domain, f"www.{domain}"} & {*options.domains}
+        domain for domain in spec.mail.domains if domain in options.domains or f"www.{domain}" in options.domains
     )
 
 

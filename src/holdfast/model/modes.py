@@ -1,6 +1,6 @@
 """The mode of an application: what the edge does with its visitors' requests.
 
-It needs only the standard library, because servers use it too.
+Servers import this module too, so it uses only the standard library.
 """
 
 from dataclasses import dataclass, field
@@ -10,14 +10,21 @@ from holdfast.model import live_import
 
 # `MAINTENANCE_PROGRAM on|off APP` runs on any edge host, with the page on stdin, and prints a `MaintenanceReport`.
 MAINTENANCE_PROGRAM = "/usr/local/lib/holdfast/edge-maintenance"
-# The balancer must fit a page into one buffer.
+# The size limit of a maintenance page, which must fit into one buffer of the load balancer.
 MAX_PAGE_BYTES = 64 * 1024
-# An edge host reports each application that is not open as a fact. Its name is this prefix and the application.
+# An edge host reports any mode other than OPEN in `Reading.facts`. The key is this prefix and the application's name.
 MODE_FACT_PREFIX = "mode of "
 
 
 class Mode(StrEnum):
-    """The modes. A live import switches between the first three."""
+    """What the edge does with requests.
+
+    - ``OPEN``: passes them to the application.
+    - ``FORWARD``: forwards them to the old server from which the application is being imported.
+    - ``HOLD``: holds them back during the cutover from that server.
+    - ``CLOSED``: answers with a placeholder page, because the application's data has yet to be imported.
+    - ``MAINTENANCE``: answers with the maintenance page.
+    """
 
     OPEN = live_import.OPEN
     FORWARD = live_import.FORWARD
@@ -28,7 +35,7 @@ class Mode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceReport:
-    """The application's mode after a switch, and the hosts that have not confirmed it, each with the reason."""
+    """The application's new mode. ``unreachable`` maps each host that has not confirmed the mode to the reason."""
 
     mode: Mode
     unreachable: dict[str, str] = field(default_factory=dict)

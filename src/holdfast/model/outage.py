@@ -9,8 +9,8 @@ from math import inf, isinf
 class Impact(IntEnum):
     """The impact of an outage on an ordinary application, from least to most severe.
 
-    An ordinary application knows only one address for its database, that of the leader. If it cannot write, it
-    therefore cannot read either.
+    Each value names who or what is affected. `DATABASE` means both reads and writes: an ordinary application knows
+    only the address of the leader, so if it cannot write, it cannot read either.
     """
 
     NOBODY = 0

@@ -16,7 +16,7 @@ IMPORTED_PREFIX = "vault/imported/"
 # The name prefix of public keys.
 PUBLIC_KEY_PREFIX = "public"
 
-# The following constants are the names of values that no part declares.
+# The following names can be used in marks without a part, such as a `Secret`, that declares them.
 # The diagram of the design, rendered on the operator's computer. This value is not secret.
 PICTURE = "picture"
 # The runbook as a web page, also rendered on the operator's computer.
@@ -70,7 +70,7 @@ class Package:
 class User:
     """A system user (with a group of the same name) that must exist; ``groups`` are additional ones.
 
-    ``uid`` is the UID to create the user with, unless that is taken; 0 means any UID.
+    ``uid`` is the preferred UID. If it is 0 or already taken, the user gets any free UID.
     """
 
     name: str
@@ -120,8 +120,8 @@ class File:
 class Archive:
     """The content of the `Source` named ``source``, unpacked once and atomically into a directory.
 
-    - ``beside``: the path of another archive, such as the dependencies of a release. Each of its directories gets a
-      link in ``path``, unless ``path`` already has an entry of that name.
+    - ``beside``: the path of another archive, such as the dependencies of a release. For each directory in that
+      archive, a symlink is created in ``path``, unless ``path`` already has an entry of that name.
     - ``unit``: the unit to restart if the archive is unpacked again while a `Link` points to it. An archive is
       unpacked again when its files are damaged.
     """
@@ -135,7 +135,7 @@ class Archive:
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """Holdfast's own program in the version ``digest``, behind the link ``path``. See `model/programs.py`.
+    """Holdfast's program for servers (`model/programs.py`). The symlink ``path`` points to the version ``digest``.
 
     It is installed before all files. Replacing it with another version interrupts no service.
     """
@@ -198,12 +198,12 @@ class Step:
 class Once:
     """A command that runs once for all members of a component, on one of them, before any of them changes.
 
-    When the command starts, its host already has the parts that interrupt nobody: archives, and files that no unit
+    When the command starts, its host already has the parts that need no restart: archives, and files that no unit
     reads. The host's units keep running, and the host stays in use. The output of ``argv`` is forwarded to the
     operator while it runs, and its last message is shown as the result. The command continues if the operator
     disconnects, and is ended after ``timeout_s``.
 
-    - ``unless``: a command that exits with 0 if its host has a record that ``argv`` has run, there or elsewhere.
+    - ``unless``: a command that exits with 0 if the host has a record that ``argv`` has already run on some host.
     - ``mark``: a command that creates such a record on a host that has not run ``argv`` itself.
     - ``required_files``: the paths of files that must be written before ``argv`` runs, although a unit reads them.
       That unit is restarted only later, together with the other changes of its member.
@@ -247,8 +247,8 @@ class Certificate:
     Provides the values ``NAME.crt`` (with the chain) and ``NAME.key``, which exist only on that host. Files that
     refer to them are updated on renewal.
 
-    - ``purpose``: the kind of offer that it grants access to; "" if it only identifies a server. Each purpose has its
-      own CA, the value ``pki/ca/PURPOSE.crt``. Without a purpose, the CA is ``pki/ca.crt``.
+    - ``purpose``: the kind of service that it grants access to; "" if it only identifies a server. Each purpose has
+      its own CA, the value ``pki/ca/PURPOSE.crt``. Without a purpose, the CA is ``pki/ca.crt``.
     - ``for_browsers``: whether it is shown to browsers, whose users need time to import a new CA.
     """
 

@@ -1,4 +1,7 @@
-"""The requests and responses of a preflight. Servers import this module too, so it uses the standard library only."""
+"""The requests and responses of a preflight, the check of new servers before anything is changed on them.
+
+Servers import this module too, so it uses only the standard library.
+"""
 
 from dataclasses import dataclass, field
 
@@ -20,7 +23,7 @@ class Identity:
     """The values that identify a machine.
 
     - ``instance``: an ID of the running machine, which differs even between clones.
-    - ``vault``: identifies the vault with which the machine was set up; "" before the setup.
+    - ``vault``: identifies the vault (the cluster's secrets) with which the machine was set up; "" before the setup.
     - ``slowness``: the factor by which time limits are extended on this machine.
     - ``fenced_endpoints``: TCP ports of other hosts, as ``address:port``, that this machine cannot reach because
       Holdfast has fenced them.
@@ -84,6 +87,7 @@ class PackageState:
     - ``to_remove``: the packages that this installation would remove.
     - ``timed_out``: whether apt did not finish in time.
     - ``unfinished``: the installations that dpkg has left half done.
+    - ``locked_by``: the process that holds a lock of apt or dpkg; "" if none does.
     """
 
     missing: tuple[str, ...] = ()
@@ -157,6 +161,7 @@ class PreflightFacts:
     - ``macs_by_address``: for each address, the MAC addresses of the other machines that answer for it.
     - ``conflicting_services``: the services that are in the way, with their ports. ``--take-over`` stops them.
     - ``filters``: third-party nftables tables that drop packets.
+    - ``forwards_ports`` and ``accepts_passwords``: whether sshd allows port forwarding, and logins by password.
     - ``masked_units``: the masked units among those that the engines claim.
     - ``used_data_folders``: the data folders that already contain files.
     - ``modes``: the permission bits of each path in `Inspection.public_paths` that exists.

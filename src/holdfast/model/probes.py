@@ -1,5 +1,7 @@
 """Probes and watches: each collects data on a server, and has a pure function that interprets the data.
 
+A *member* is one component on one host.
+
 A *gate* is a point at which an operation, such as an apply, waits until the probes show that members are healthy.
 """
 
@@ -15,8 +17,8 @@ from holdfast.model.warnings import Code, Warnings, by_code
 # The remedy if only a `Step` of the design can repair a member. An apply then runs that step, instead of first
 # waiting for the member to become healthy.
 APPLY_REMEDY = "holdfast apply"
-# The probes of a host's members, for `host/health.py`. The name differs from version 1.0's probes.json, because the
-# programs of that version go on reading their own format until an apply has replaced them.
+# The file that lists the probes of a host's members, for `host/health.py`. It must not be named probes.json: the
+# programs of version 1.0 read that file, in another format, until an apply replaces them.
 PROBES_FILE = "/etc/holdfast/health.json"
 
 # The JSON data that a probe's collector (`Probe.collect`) returns. If the collector cannot reach the service or read
@@ -37,8 +39,8 @@ class State(StrEnum):
 
 # From least to most severe.
 SEVERITY = (State.OK, State.STARTING, State.DEGRADED, State.UNKNOWN, State.DOWN)
-# Callers that act on a reading multiply the probe's timeout by this factor. `holdfast status` does not, because it
-# only displays readings.
+# Commands that base a decision on a reading multiply the probe's timeout by this factor. `holdfast status` does not,
+# because it only displays readings.
 RETRY_TIMEOUT_FACTOR = 4
 # The timeout of a probe that makes one request to a service on the same host.
 LOCAL_REQUEST_TIMEOUT_S = 2.0
@@ -67,8 +69,9 @@ class Output:
 class Reading:
     """A probe's parsed result: the health, the role (leader, replica, holder, …; "" for none) and the reason.
 
+    - ``facts``: named values for other code to use, such as the time of the newest backup.
     - ``warnings``: problems that will arise unless somebody acts. The member is still healthy, so gates ignore them.
-    - ``remedy``: advice, if the reader has any. It names a command only if that command fixes exactly this problem.
+    - ``remedy``: advice for the operator, if any. It names a command only if that command fixes exactly this problem.
     - ``is_full_copy``: whether the member is receiving a full copy of its data, which may take hours and may pause
       for minutes.
     - ``restart_waits_s``: for each running activity, such as a job, how long a restart waits for it to end.
@@ -145,7 +148,7 @@ class Probe:
     """A health check of a member.
 
     - ``collect``: the function that gathers the data. It runs as root on the member's host. It must have no timeout
-      of its own, because Holdfast can extend only ``timeout_s`` on a slow host.
+      of its own, because on a slow host Holdfast extends ``timeout_s``, and could not extend any other timeout.
     - ``read``: the pure function that interprets the data. It is not called after a timeout or an exception.
     - ``units``: the systemd units whose journal explains a bad reading.
     """
@@ -239,7 +242,8 @@ def parse_json_object(line: str | bytes) -> dict[str, Any]:
 def read_quarantine(answer: Answer, folder: str) -> Reading:
     """Parse the listing of the quarantine ``folder``. Its files cause only a warning, as the service runs anyway."""
     names = [path.rpartition("/")[2] for path in answer["entries"]]
-    summary = f"damaged data ({', '.join(names[:3])}{', …' if names[3:] else ''}) was moved to {folder}"
+    shown_names = [*names[:3], "…"] if len(names) > 3 else names
+    summary = f"damaged data ({', '.join(shown_names)}) was moved to {folder}"
     text = f"{summary}, and the service runs without it. Delete that folder to clear this warning"
     return Reading(State.OK, warnings={Code.DATA_QUARANTINED: text} if names else {})
 

@@ -55,7 +55,7 @@ from holdfast.host.node import main
 
 @cache
 def program_part() -> Program:
-    """Return the part that installs the program. One member of each host has it."""
+    """Return the part that installs the program. On each host, one component includes it among its parts."""
     digest = sha256()
     for path, source in program_sources().items():
         digest.update(f"{path}\0{source}\0".encode())
@@ -70,7 +70,7 @@ def program_sources() -> Mapping[str, str]:
     that run only on the operator's computer.
     """
     paths = (path for pattern in _SERVER_MODULES for path in _SOURCE_ROOT.glob(pattern) if path.stem != "__init__")
-    names = _in_dependency_order(".".join((*path.parts[len(_SOURCE_ROOT.parts) : -1], path.stem)) for path in paths)
+    names = _in_dependency_order(map(_module_name, paths))
     sources = {_relative_path(name): module_source(name) for name in names}
     for folder in map(Path, {path.rpartition("/")[0] for path in sources}):
         sources |= {f"{package}/__init__.py": MANAGED_HEADER for package in (folder, *folder.parents[:-1])}
@@ -78,7 +78,7 @@ def program_sources() -> Mapping[str, str]:
 
 
 def launcher_file(path: str, subcommand: str = "", *arguments: str, unit: str = "") -> File:
-    """Return an executable that runs ``holdfast-node`` with a subcommand, ``arguments``, and its own arguments.
+    """Return an executable that runs ``holdfast-node`` with a subcommand, ``arguments``, and the caller's arguments.
 
     A launcher's path must not change, because engines and other hosts call the launcher by that path.
 
@@ -122,6 +122,11 @@ def strip_comments(source: str) -> str:
 def module_source(name: str) -> str:
     """Return the source of one of Holdfast's modules. Raises OSError if there is none."""
     return (_SOURCE_ROOT / _relative_path(name)).read_bytes().decode()
+
+
+def _module_name(path: Path) -> str:
+    folders = path.parts[len(_SOURCE_ROOT.parts) : -1]
+    return ".".join((*folders, path.stem))
 
 
 def _relative_path(name: str) -> str:

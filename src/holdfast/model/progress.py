@@ -16,7 +16,7 @@ MAX_COUNTER_RESETS = 5
 MIN_QUEUE_CHANGE = 100
 # Rates are averages over `RATE_WINDOW_S`. They are shown once there are samples for `MIN_RATE_WINDOW_S`.
 RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
-# A full copy may pause for a long time, for example during a checkpoint on its source.
+# How long a full copy may go without progress. It can pause for long, for example during a checkpoint on its source.
 COPY_STALL_S = 1800.0
 _SIZE_UNITS = ("B", "kB", "MB", "GB", "TB")
 
@@ -43,6 +43,7 @@ class ProgressMeter:
         self._samples = deque[tuple[float, Progress]]()
         # The time and the value of ``done_bytes`` at the last advance.
         self._baseline: tuple[float, int] | None = None
+        # The lowest and highest remaining amounts so far; -1 until one is known.
         self._min_remaining = self._max_remaining = -1
         self._baseline_queue_length: int | None = None
         self._counter_resets = 0
@@ -86,11 +87,10 @@ class ProgressMeter:
             self._baseline = now_s, done_bytes
             return True
         # A large drop of the counter begins a new phase. A small drop only means that a helper process has ended.
-        if (
-            baseline_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S
-            and self._counter_resets < MAX_COUNTER_RESETS
-        ):
-            self._baseline, self._counter_resets = (now_s, done_bytes), self._counter_resets + 1
+        is_large_drop = baseline_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S
+        if is_large_drop and self._counter_resets < MAX_COUNTER_RESETS:
+            self._baseline = now_s, done_bytes
+            self._counter_resets += 1
             # Forget the remaining amount of the previous phase.
             self._max_remaining = -1
         return False
@@ -137,9 +137,8 @@ class GateClock:
         if is_copying:
             self._last_copying_s = now_s
         # The phase after a copy gets the whole timeout, even if the copy ended with a long pause.
-        self.idle_s = now_s - (
-            self._last_progress_s if is_copying else max(self._last_progress_s, self._last_copying_s)
-        )
+        idle_since_s = self._last_progress_s if is_copying else max(self._last_progress_s, self._last_copying_s)
+        self.idle_s = now_s - idle_since_s
         self.limit_s = max(self._timeout_s, COPY_STALL_S) if is_copying else self._timeout_s
 
     @property

@@ -1,4 +1,4 @@
-"""How a release is made from an application's directory."""
+"""How a release (a deployable version of an application) is built from the application's directory."""
 
 import json
 from collections.abc import Mapping
@@ -29,7 +29,8 @@ class Recipe:
       clean system, such as the build of a container image.
     - ``what``: the kind of project that was detected in the application's directory, for display.
     - ``runtime_packages``: Debian packages that the servers need to run the release.
-    - ``obstacle``: why the release will probably not run, with the remedy; or "". It stops only a first release.
+    - ``obstacle``: why the release will probably not run, with the remedy; or "". It blocks only the application's
+      first release.
 
     The name of a release is a digest that covers all fields but the last two, so renaming or adding a field would
     rename every release.
@@ -82,7 +83,8 @@ def release_directories(home: str, release: str) -> tuple[str, str]:
     files_digest, dependencies_digest = split_release_name(release)
     # The same files with other dependencies are a different release.
     name = "-".join(digest[:12] for digest in (files_digest, dependencies_digest) if digest)
-    return f"{home}/releases/{name}", f"{home}/dependencies/{dependencies_digest[:12]}" if dependencies_digest else ""
+    dependencies_directory = f"{home}/dependencies/{dependencies_digest[:12]}" if dependencies_digest else ""
+    return f"{home}/releases/{name}", dependencies_directory
 
 
 def _digest(*values: object) -> str:

@@ -25,8 +25,8 @@ class RecoveryTarget:
     - ``description``: the event at that time; "" if it is unknown.
     - ``restore_started_at``: when a restore to this target started, if one has.
     - ``engine_data``: the engine's own data about the target.
-    - ``arguments``: the arguments that select the target in the engine's backup program. They are empty while a
-      restore is being abandoned.
+    - ``arguments``: the arguments that select the target in the engine's backup program. They are empty if the
+      operator is cancelling an unfinished restore.
     - ``without_undo``: whether the restore proceeds even if the current data cannot be kept for an undo.
     """
 

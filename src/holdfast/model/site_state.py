@@ -1,4 +1,7 @@
-"""Two sites: which one is in charge, and the messages that hosts exchange about it. See also `host/sites.py`."""
+"""Which of two sites is *in charge* (takes the writes), and the messages that hosts exchange about that.
+
+See also `host/sites.py`.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -9,7 +12,8 @@ from holdfast.model.stored_keys import stored_keys
 FOLDER = "/run/holdfast-site"
 # At most one of these two files exists. With neither, the site's role is still unknown and the host must not serve.
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
-# The modes of a shared folder's mount point. It is open only at the site in charge, once that has all files.
+# The permissions of a shared folder's mount point. Applications can enter it only at the site in charge, and only
+# after that site has received all files.
 FOLDER_OPEN_MODE, FOLDER_CLOSED_MODE = 0o755, 0o750
 # This file holds a `SiteView` as JSON.
 VIEW_FILE = f"{FOLDER}/view.json"
@@ -21,7 +25,7 @@ REPORTS_FOLDER = "/run/holdfast-site-reports"
 FRESH_S = 5.0
 # `site-gate DELAY_S STOP_S COMMAND…` runs a command only while this site is in charge.
 GATE_PROGRAM = "/usr/local/lib/holdfast/site-gate"
-# The keys of the facts in a reading that describe the two sites.
+# The keys in `Reading.facts` that describe the two sites.
 TERM_FACT, SITE_FACT, WRITING_FACT, NOT_READY_FACT = "term", "site in charge", "layers that write", "not ready"
 NOT_WRITING_FACT = "layers that do not write"
 # Some facts are reported once for each layer. Their key is one of these prefixes, followed by the layer's name.

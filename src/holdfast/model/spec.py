@@ -37,11 +37,11 @@ class Options(Section, MemoryOptions):
         return layer.options if isinstance(layer.options, cls) else cls()
 
     def with_defaults_of_1_0(self) -> Self:
-        """Return the options for a layer that version 1.0 has set up."""
+        """Return the options with the defaults of Holdfast 1.0, for a layer that was set up by that version."""
         return self
 
     def for_debian(self, _debian: Debian) -> Self:
-        """Return the options with those defaults filled in that depend on the servers' release of Debian."""
+        """Return the options, completed with the defaults for the given release of Debian."""
         return self
 
     def hosts_with_files(self, _spec: "Spec", _hosts: tuple[str, ...]) -> tuple[str, ...]:
@@ -260,10 +260,12 @@ class Spec:
     """A whole ``cluster.yaml``. Hosts and layers are sorted by name, so the order of keys never matters.
 
     - ``wireguard``: whether the hosts' addresses lie inside a tunnel between their public addresses.
+    - ``drills_stop_s``: a drill is stopped if no write succeeds for this long.
+    - ``patch_every``: the schedule of automatic package updates, such as "Sun 03:00"; "" for none.
     - ``sources``: the directories that layers refer to.
     - ``secret_variables``: for each layer, the names of the variables that operators have set.
     - ``imported_layers``: the applications that no longer wait for an import, and are therefore open to visitors.
-    - ``live_imports``: by application, the imports that follow an old server.
+    - ``live_imports``: by application, the imports that are replicating from an old server.
     - ``first_layers``: by engine, the layer that has the standard paths and ports; see `model/first_layers.py`.
     - ``sites``: either none or two; the standby is the last.
     - ``site`` and ``other_site``: set only if `at` has narrowed the spec to one site. Components get such a spec.
@@ -309,7 +311,9 @@ class Spec:
             # The requested site is ``other_site``, so swap the two specs.
             return replace(self.other_site, other_site=replace(self, other_site=None))
         specs = {candidate.name: self._restrict_to(candidate) for candidate in self.sites}
-        return replace(specs.pop(site), other_site=specs.popitem()[1])
+        requested_spec = specs.pop(site)
+        _, other_spec = specs.popitem()
+        return replace(requested_spec, other_site=other_spec)
 
     def _restrict_to(self, site: Site) -> "Spec":
         hosts = {host.name: host for host in self.hosts if host.site == site.name}
@@ -317,7 +321,8 @@ class Spec:
             name: replace(layer.with_vip(site.vip), hosts=tuple(host for host in layer.hosts if host in hosts))
             for name, layer in self.layers.items()
         }
-        site_hosts, number = tuple(hosts.values()), self.standby_number if site.standby else self.site_number
+        site_hosts = tuple(hosts.values())
+        number = self.standby_number if site.standby else self.site_number
         return replace(self, network=site.network, hosts=site_hosts, layers=layers, site=site, site_number=number)
 
     @property
@@ -353,8 +358,10 @@ class Spec:
         They are in different zones if possible. Hosts without a database are preferred.
         """
         database_hosts = self.hosts_of("database")
-        spare_hosts = [host for host in hosts if host not in database_hosts]
-        first, *others = (*spare_hosts, *reversed([host for host in hosts if host in database_hosts]))
+        hosts_without_database = [host for host in hosts if host not in database_hosts]
+        hosts_with_database = [host for host in hosts if host in database_hosts]
+        first, *others = (*hosts_without_database, *reversed(hosts_with_database))
+        # Hosts in the zone of the first one sort last.
         others.sort(key=lambda host: self.host(host).zone == self.host(first).zone)
         return tuple(sorted((first, *others[:1])))
 
@@ -370,7 +377,10 @@ class Spec:
     def majority_zone(self, hosts: tuple[str, ...]) -> tuple[str, list[str]] | None:
         """Return the zone with a majority of ``hosts``, and its hosts; None if there is none, or only one host."""
         zones = group_by_key((self.host(name).zone, name) for name in hosts)
-        return next(((zone, names) for zone, names in zones.items() if 2 * len(names) > len(hosts) > 1), None)
+        for zone, names in zones.items():
+            if len(hosts) > 1 and len(names) > len(hosts) / 2:
+                return zone, names
+        return None
 
     @property
     def edge(self) -> EdgeOptions:

@@ -1,4 +1,4 @@
-"""The terms of a database: what its clients must know in order to use it.
+"""The *terms* of a database: the details that its clients must know in order to use it.
 
 `SqlTerms` is for applications and routers, `WalTerms` for the archiver of the database's log, and `FailoverTerms`
 for the watcher that speeds up failover.
@@ -26,7 +26,7 @@ class HttpCheck:
 
 @dataclass(frozen=True, slots=True)
 class SqlLogin:
-    """How an application connects to its database. It always connects through the router on its own host.
+    """How an application connects to its database. It always connects through the router (HAProxy) on its own host.
 
     - ``account``: the name of the database, which is also the name of the user that owns it.
     - ``leader_port``: the router's port for the leader.
@@ -70,7 +70,9 @@ class Migrations:
 
 @dataclass(frozen=True, slots=True)
 class SqlDialect:
-    """The engine-specific SQL of drill clients. Statements use ``%s`` as the placeholder.
+    """The engine-specific SQL of the clients in drills (fault injection tests).
+
+    Statements use ``%s`` as the placeholder.
 
     - ``driver``: the client library.
     - ``settings``: session settings, such as timeouts and the namespace of the drill's tables.
@@ -128,7 +130,7 @@ class SqlTerms(Terms):
     - ``max_sessions``: the limit on concurrent sessions per server.
     - ``all_write``: whether every server takes writes. Several servers may then pass the ``leader`` check, and each
       client should prefer the nearest.
-    - ``standalone_program``: the program for the single server of a staging copy. With ``load FOLDER ACCOUNT
+    - ``standalone_program``: the program that manages the database of a staging copy. With ``load FOLDER ACCOUNT
       PASSWORD_FILE`` it creates the server from the output of `BackupTasks.dump`. With ``serve FOLDER PORT PREFIX``
       it runs the server, which uses the certificate PREFIX.crt and the key PREFIX.key.
     - ``rotation_user``: set if the engine allows only one password per user. Given an account, it returns the name of
@@ -184,7 +186,7 @@ class WalTerms(Terms):
 @stored_keys(receiver_title="receiver", recovery_title="recovering", login_program="login", ping_hex="knock")
 @dataclass(frozen=True, slots=True)
 class FailoverTerms(Terms):
-    """A database whose leader holds a key in the dcs, described for a watcher on the same host.
+    """A database whose leader holds a key in the dcs (etcd), as the failover watcher on its host must know it.
 
     - ``prefix``: the common prefix of the database's keys in the dcs, such as its leader key.
     - ``unit``: the database's systemd unit.

@@ -1,4 +1,4 @@
-"""Staging copies of applications. They are made by a command, and recorded in the vault, not the cluster file."""
+"""Staging copies of applications. A command creates them, so they are in the vault and not in the cluster file."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from holdfast.model.terms import Terms
 
 # A staging copy's key in the vault is this prefix, followed by the name of the application's layer.
 STAGING_PREFIX = "vault/staging/"
-# The user name with which visitors log in.
+# The user name with which visitors log in to a staging copy.
 VISITOR_USER = "staging"
 
 

@@ -157,26 +157,28 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
         locations += [(host, None) for host in entry.hosts]
         if entry.offsite:
             locations.append(("", entry.offsite))
-    if site := spec.by_site[0].site:
-        site_hosts = {host.name for host in spec.by_site[0].hosts}
+    site_spec = spec.by_site[0]
+    if site := site_spec.site:
+        site_hosts = {host.name for host in site_spec.hosts}
         locations = [(host, storage) for host, storage in locations if host in site_hosts or storage]
     if spec.site_number > 1:
-        # From site 2 on, hosts are numbered before off-site storages. Existing clusters rely on these numbers.
+        # At every site but the first, hosts get lower numbers than off-site storages. Existing clusters rely on that.
         hosts = tuple(host for host, _ in locations if host)
         if not hosts and site and site.standby:
             hosts = _default_hosts(spec, layer)
         locations = [*((host, None) for host in hosts), *(("", storage) for _, storage in locations if storage)]
     unique_locations = dict.fromkeys(locations or [(host, None) for host in _default_hosts(spec, layer)])
     return tuple(
-        Repository(number, *location, spec.site_number) for number, location in enumerate(unique_locations, start=1)
+        Repository(number, host, storage, spec.site_number)
+        for number, (host, storage) in enumerate(unique_locations, start=1)
     )
 
 
 def offsite_folder_of(spec: Spec | None) -> str:
     """Return the folder of a site, or of a cluster, in every off-site storage; "" if there is no such storage.
 
-    Sites never share a folder, because a site that was given up may go on writing. In a shared folder it would use
-    the same timeline numbers as the other site, and would expire the other site's backups.
+    Sites never share a folder, because a site that was declared lost may go on writing. In a shared folder it would
+    use the same timeline numbers as the other site, and would expire the other site's backups.
     """
     if not spec or not any(entry.offsite for layer in spec.of_kind("backup") for entry in BackupOptions.of(layer).to):
         return ""
@@ -194,7 +196,7 @@ def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def exposed_hosts(spec: Spec) -> frozenset[str]:
     """Return the hosts that visitors or applications can reach and that run no database.
 
-    The cluster file keeps the databases off these hosts, which are the most likely to be attacked. A repository on
+    These hosts are the most likely to be attacked, and the user has kept the databases off them. A repository on
     one of them would undo that protection, because a database trusts the host that keeps its backups.
     """
     database_hosts = spec.hosts_of("database")

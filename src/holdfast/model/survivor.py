@@ -1,4 +1,4 @@
-"""Values for continuing from the only remaining server: `holdfast restore --survivor`."""
+"""Data types for `holdfast restore --survivor`, which restarts a cluster from its only remaining server."""
 
 import json
 from collections.abc import Mapping
@@ -23,14 +23,14 @@ class Survival:
 
 @dataclass(frozen=True, slots=True)
 class LostHost:
-    """A host that was given up. It is stored in the vault as JSON, so its fields must not be renamed.
+    """A host that the operator has declared lost. The vault stores it as JSON, so its fields must not be renamed.
 
-    - ``address``: where other hosts reach it without a tunnel.
-    - ``tokens``: its lock-out tokens; there are several during a rotation. Only the host and the vault know a token
-      until the host is given up. The token is then published to the other hosts. If the lost host returns, it
-      sees that its token was published, and takes itself out of service. A newly installed host with the
+    - ``address``: its address outside the WireGuard tunnel.
+    - ``tokens``: the secrets that lock it out; there are several during a rotation. Normally only the host and the
+      vault know a token. When the host is declared lost, its token is published to the other hosts. If the host
+      returns, it sees that its token was published, and takes itself out of service. A newly installed host with the
       same name and address is not affected, because it gets another token.
-    - ``since``: the Unix time at which it was given up.
+    - ``since``: the Unix time at which it was declared lost.
     """
 
     name: str
@@ -40,6 +40,6 @@ class LostHost:
 
 
 def lost_hosts_in(vault: Mapping[str, str]) -> tuple[LostHost, ...]:
-    """Return the hosts that were given up, the earliest first."""
+    """Return the hosts that were declared lost, the earliest first."""
     entries = (json.loads(text) for name, text in sorted(vault.items()) if name.startswith(LOST_HOST_PREFIX))
     return tuple(LostHost(**entry | {"tokens": tuple(entry["tokens"])}) for entry in entries)

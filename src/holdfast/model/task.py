@@ -7,7 +7,7 @@ from datetime import datetime
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading
 
-# Which members a task still waits for, given their readings.
+# A function that returns the members that a task still waits for, given the result of each member's health checks.
 Pending = Callable[[Mapping[Member, Reading]], Iterable[Member]]
 
 
@@ -24,7 +24,7 @@ class Task:
     - ``timeout_s``: the command is ended after this time.
     - ``low_priority``: whether it runs at lower priority than everything that serves customers.
     - ``always_runs``: whether it runs even if no member is pending. This is needed if the readings may show a result
-      that an earlier step of the operation has made worthless, such as a backup from before a restore.
+      that an earlier step of the operation has invalidated, such as a backup from before a restore.
     """
 
     member: Member
@@ -40,9 +40,12 @@ class Task:
 
 def until_role_left(member: Member, *roles: str) -> Pending:
     """Return a condition that keeps ``member`` pending while it has, or may have, one of ``roles``."""
-    return lambda readings: (
-        [member] if readings[member].role in roles or member in possible_leaders(readings, roles) else []
-    )
+
+    def find_pending(readings: Mapping[Member, Reading]) -> list[Member]:
+        may_have_role = readings[member].role in roles or member in possible_leaders(readings, roles)
+        return [member] if may_have_role else []
+
+    return find_pending
 
 
 def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:

@@ -1,7 +1,7 @@
 """Terms: for each kind of service, the details that its clients need.
 
-A member provides a service as an `Offer`, which consists of a port and these terms. A client requests the service by
-its kind, so engines never have to name each other.
+A member (one component on one host) provides a service as an `Offer`, which consists of a port and these terms. A
+client requests the service by its kind, so engines never have to name each other.
 """
 
 from dataclasses import dataclass
@@ -22,7 +22,9 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class DcsTerms(Terms):
-    """A store in which servers agree on a leader. Any client can write every key, and so take over the databases.
+    """The dcs (distributed configuration store), in which servers agree on a leader.
+
+    Any client can write every key, and could thus take over the databases.
 
     - ``protocol``: the name of the protocol, as it is written in the configuration of clients.
     - ``client_package``: Debian's package with the Python client for that protocol.
@@ -126,7 +128,7 @@ class BalancerTerms(Terms):
 
     - ``sockets``: the path prefix of the Unix sockets to which the edge on the same host connects.
     - ``rollout_flag_file``: the path of a file that exists while application servers are being changed one by one.
-    - ``modes_dir``: the folder in which an application has a file unless it is open; see `model/modes.py`.
+    - ``modes_dir``: the folder with a file for each application whose mode is not OPEN; see `model/modes.py`.
     """
 
     kind: ClassVar[str] = "balancer"
@@ -157,7 +159,8 @@ class PublicCertificateTerms(Terms):
 
     - ``challenges``: the folder with ACME challenge responses.
     - ``export_argv``: prints the certificate with its key, or nothing if none has been issued.
-    - ``adopt_argv``: reads that output of another cluster, and serves it until this cluster has a better one.
+    - ``adopt_argv``: reads the output of another cluster's ``export_argv``. This cluster then serves that
+      certificate until it has a better one.
     """
 
     kind: ClassVar[str] = "public-certificate"
@@ -239,9 +242,9 @@ class StoreTerms(Terms):
     - ``kept OWNER`` lists the contents of each repository as JSON.
     - ``bring REPOSITORY ID NAME`` prints one stored item.
 
-    A layer with a `distinguishing_name` passes it as ``--layer=NAME``, and has repositories and a key of its own. The
-    last two take ``--from FOLDER`` for another site's off-site backups. If several log files have the same name, only
-    the newest is kept. The backup layer's retention applies to all items.
+    A database layer that has a `distinguishing_name` passes that name as ``--layer=NAME``, and gets repositories and
+    a key of its own. ``kept`` and ``bring`` accept ``--from FOLDER`` to read another site's off-site backups. If
+    several log files have the same name, only the newest is kept. The backup layer's retention applies to all items.
     """
 
     kind: ClassVar[str] = "store"

@@ -8,7 +8,7 @@ UPLOADS_REFUSED_PERCENT = 80
 # At this disk usage or above, a repository refuses backups, and old access logs are deleted.
 BACKUPS_REFUSED_PERCENT = 85
 # A certificate that expires within this many days causes a warning. Automatic renewal starts 30 days before the
-# expiry and is retried daily, so it has failed five times by then.
+# expiry and is retried daily, so it has failed five times when the warning appears.
 CERTIFICATE_WARN_DAYS = 25
 
 

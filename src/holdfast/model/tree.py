@@ -29,6 +29,7 @@ def is_excluded(name: str, patterns: Iterable[str]) -> bool:
     parts = name.split("/")
     for pattern in patterns:
         pattern_parts = pattern.removeprefix("./").strip("/").split("/")
+        # A pattern without a slash matches a name at any depth. Any other pattern matches from the top.
         if "/" not in pattern.rstrip("/"):
             if any(fnmatchcase(part, pattern_parts[0]) for part in parts):
                 return True

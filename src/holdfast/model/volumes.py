@@ -1,8 +1,9 @@
 """Volumes of containers, and where they are stored. Programs on servers import this module too.
 
-Each volume that is kept has a *folder*, on the host's disk or in the shared folder. Only the container's root can
-enter it. The container gets just the subfolder `CONTENTS`: it may give that any owner and mode without letting other
-applications in, and it cannot replace it with a symlink.
+Each volume that is not temporary has a *folder*, on the host's disk or in the shared file system. Only the
+container's root user can enter that folder. The container mounts just its subfolder `CONTENTS`. The container can
+therefore change the subfolder's owner and mode without admitting other applications, and cannot replace the subfolder
+with a symlink.
 """
 
 from collections.abc import Iterable
@@ -39,12 +40,12 @@ class VolumeSettings:
 
 
 def is_volume(folder: str) -> bool:
-    """Return whether one of `ApplicationOptions.kept_folders` is a volume, and not an entry of ``files``."""
+    """Return whether a data folder is a volume. Volumes have absolute paths, unlike the folders in ``files``."""
     return folder.startswith("/")
 
 
 def folder_name(application: str, path: str) -> str:
-    """Return the name under which a folder or volume is stored. No path contains a plus sign."""
+    """Return the name under which a folder or volume is stored. It is unique, as no path contains a "+"."""
     return f"{application}+{path.replace('/', '+')}"
 
 
@@ -54,7 +55,7 @@ def find_enclosing(path: str, volumes: Iterable[str]) -> str:
 
 
 def paths_inside(volume: str, mount_points: Iterable[str]) -> tuple[str, ...]:
-    """Return those of ``mount_points`` that lie below a volume, relative to it."""
+    """Return the ``mount_points`` that lie below ``volume``, as paths relative to the volume."""
     return tuple(path.removeprefix(f"{volume}/") for path in mount_points if path.startswith(f"{volume}/"))
 
 

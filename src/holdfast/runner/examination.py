@@ -18,7 +18,8 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Link, Unit
 from holdfast.model.probes import Call
 from holdfast.model.terms import HttpTerms
-from holdfast.model.traffic import Traffic, assess_traffic, merge_buckets
+from holdfast.model.traffic import Traffic, merge_buckets
+from holdfast.model.traffic_analysis import assess_traffic
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
 from holdfast.runner.cluster import Cluster

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.nginx.service import traffic as collector
-from holdfast.model.traffic import Outcome, Traffic, assess_traffic, merge_buckets
+from holdfast.model.traffic import Outcome, Traffic, merge_buckets
+from holdfast.model.traffic_analysis import assess_traffic
 
 # The status and the duration of a request, given its age and a random number between 0 and 1.
 Behaviour = Callable[[float, float], tuple[int, float]]

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
-from holdfast.model.traffic import AGES_S, SLUGGISH_S, assess_traffic, classify_request, merge_buckets
+from holdfast.model.traffic import AGES_S, SLUGGISH_S, classify_request, merge_buckets
+from holdfast.model.traffic_analysis import assess_traffic
 
 from .forecast import HORIZON_DAYS, forecast_exhaustion
 from .history import deduplicate_actions, find_host_outages, find_leader_changes
