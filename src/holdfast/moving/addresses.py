@@ -9,11 +9,13 @@ _SLASH = rb"(?P<slash>\\{0,7}/|%2F)"
 # Serialized values with a length prefix: strings, and objects with custom serialization.
 _LENGTH_PREFIXED = re.compile(rb'(?P<head>s:|C:\d+:"[\w\\]+":)(?P<size>\d{1,9})(?P<open>:["{])')
 _CLOSING_DELIMITERS = {b':"': b'";', b":{": b"}"}
+# The start of a serialized array, string or object.
 _SERIALIZED = re.compile(rb'a:\d+:\{|[sOC]:\d+:"')
 # Serialized data that was escaped or URL-encoded afterwards. Its length prefixes cannot be corrected.
 _ESCAPED_SERIALIZED = re.compile(rb's:\d+:(?:\\+"|&quot;)|s%3A\d+%3A%22')
 # Binary formats contain lengths and offsets too, which a replacement would break.
 _BINARY = re.compile(rb"\A%PDF-|\x00")
+# How deeply serialized values may be nested inside serialized strings.
 _MAX_DEPTH = 20
 
 
@@ -29,7 +31,9 @@ class Relocation:
         # A text that contains none of these words needs no change, and is not searched with the slower patterns.
         self._search_words = (*bare_hosts, *(parts[-1].lower() for parts in split_folders))
         url_pattern = (
+            # A scheme, or none as in //example.org.
             rb"(?:(?P<scheme>https?)(?P<colon>:|%3A)|(?<![:\\/])(?<!%3A))" + _SLASH + rb"(?P=slash)(?:www\.)?"
+            # The host, unless it is only the start of a longer name or has another port.
             rb"(?:" + b"|".join(map(re.escape, bare_hosts)) + rb")(?::80|:443)?(?![\w@-]|\.\w|:\d)"
         )
         self._rules = [(re.compile(url_pattern, re.IGNORECASE), partial(_replace_address, new_host.encode()))]
@@ -54,7 +58,9 @@ class Relocation:
 
         PHP discards a whole serialized value if one of its lengths is wrong.
         """
-        pieces, copied_to, position = list[bytes | None](), 0, 0
+        # The rewritten pieces of ``text[:copied_to]``. None stands for a piece that cannot be rewritten.
+        pieces: list[bytes | None] = []
+        copied_to = position = 0
         while match := _LENGTH_PREFIXED.search(text, position):
             position, end = match.end(), match.end() + int(match["size"])
             if not text.startswith(_CLOSING_DELIMITERS[match["open"]], end):
@@ -76,7 +82,8 @@ class Relocation:
 
 
 def _replace_address(host: bytes, match: re.Match[bytes]) -> bytes:
-    return (b"https" + match["colon"] if match["scheme"] else b"") + 2 * match["slash"] + host
+    scheme = b"https" + match["colon"] if match["scheme"] else b""
+    return scheme + 2 * match["slash"] + host
 
 
 def _replace_folder(folder: bytes, match: re.Match[bytes]) -> bytes:

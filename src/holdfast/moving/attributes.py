@@ -1,6 +1,7 @@
-"""The modes, directories and symlinks of imported files. A volume needs them for keys, programs and repositories.
+"""Read the permissions, directories and symlinks among the files that are imported into a container's volume.
 
-Owners are not read. Those of another computer mean nothing to an image.
+A volume must preserve them, because private keys, executables and Git repositories depend on them. Owners are not
+read, because the user IDs of another computer have no meaning in an image.
 """
 
 import stat
@@ -17,18 +18,20 @@ _Entry = tuple[str, int, str]
 
 
 def with_attributes(tree: FileTree, old_files: OldUploads) -> tuple[FileTree, tuple[str, ...]]:
-    """Return ``tree`` with the attributes from ``old_files``, and the names that are left out. Raises OSError."""
+    """Return ``tree`` with the attributes from ``old_files``, and the names of skipped entries. Raises OSError."""
     if _is_zip(old_files.path):
         # Few zip archives have modes or links.
         return tree, old_files.skipped_names
-    attributes, skipped_names, depth = {}, [], len(old_files.prefix)
+    attributes, skipped_names = {}, []
+    prefix_length = len(old_files.prefix)
     entries = _list_folder(old_files.path) if old_files.path.is_dir() else _list_archive(old_files.path)
     for name, mode, target in entries:
         parts = split_name(name)
-        if tuple(parts[:depth]) != old_files.prefix or not parts[depth:]:
+        prefix, relative_parts = tuple(parts[:prefix_length]), parts[prefix_length:]
+        if prefix != old_files.prefix or not relative_parts:
             continue
         if stat.S_IFMT(mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
-            attributes["/".join(parts[depth:])] = (mode, target)
+            attributes["/".join(relative_parts)] = (mode, target)
         else:
             skipped_names.append(name)
     return replace(tree, attributes=attributes), tuple(skipped_names)
@@ -48,7 +51,8 @@ def without_mount_point(tree: FileTree, mount_point: str) -> FileTree:
 
 def _list_folder(root: Path) -> Iterator[_Entry]:
     for path in root.rglob("*"):
-        yield str(path.relative_to(root)), path.lstat().st_mode, str(path.readlink()) if path.is_symlink() else ""
+        link_target = str(path.readlink()) if path.is_symlink() else ""
+        yield str(path.relative_to(root)), path.lstat().st_mode, link_target
 
 
 def _is_zip(path: Path) -> bool:
@@ -65,6 +69,13 @@ def _list_archive(path: Path) -> Iterator[_Entry]:
         tarfile.open(fileobj=content, mode="r|") as archive,
     ):
         for member in archive:
-            types = {stat.S_IFREG: member.isfile(), stat.S_IFDIR: member.isdir(), stat.S_IFLNK: member.issym()}
-            file_type = next((file_type for file_type, matches in types.items() if matches), 0)
-            yield member.name, file_type | stat.S_IMODE(member.mode), member.linkname
+            yield member.name, _file_type(member) | stat.S_IMODE(member.mode), member.linkname
+
+
+def _file_type(member: tarfile.TarInfo) -> int:
+    """Return the file type bits of a tar entry; 0 unless it is a regular file, a directory or a symlink."""
+    if member.isfile():
+        return stat.S_IFREG
+    if member.isdir():
+        return stat.S_IFDIR
+    return stat.S_IFLNK if member.issym() else 0

@@ -1,4 +1,7 @@
-"""Find the variables that point to other services, and replace their values with @@NAME@@ references."""
+"""Find the environment variables that point to other Compose services, and replace them with @@NAME@@ references.
+
+A *store* is a database or a cache. The *parts* of its login are PORT, USER, PASSWORD and NAME (of the database).
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -23,10 +26,12 @@ def _address_pattern(target: Service) -> re.Pattern[str]:
 def find_addresses(variable: str, text: str, target: Service) -> Iterator[re.Match[str]]:
     """Yield the addresses of ``target`` in a text.
 
-    A name by itself counts only in a variable that is named like an address: DB_TYPE=postgres is none.
+    A bare service name counts as an address only if the variable's name suggests one. For example, DB_HOST=postgres
+    holds an address, but DB_TYPE=postgres does not.
     """
     for match in _address_pattern(target).finditer(text):
-        if match["scheme"] or match["key"] or match["port"] or (match[0] == text and _ADDRESS_NAME.search(variable)):
+        is_bare_host = match[0] == text and _ADDRESS_NAME.search(variable)
+        if match["scheme"] or match["key"] or match["port"] or is_bare_host:
             yield match
 
 
@@ -49,13 +54,13 @@ def point_to_service(
     changes: dict[str, str] = {}
     for name in addresses_in(environment, target):
         text = environment[name]
-        # From the end, so that the earlier positions stay valid.
+        # Replace from the end, so that the earlier positions stay valid.
         for match in reversed(list(find_addresses(name, text, target))):
             address = f"{host}:{port}" if match["scheme"] or match["port"] else host
             text = text[: match.start("host")] + address + text[match.end() :]
         changes[name] = text
         if text == host:
-            changes |= _set_siblings(service, environment, name, {"PORT": port}, ["PORT"], report)
+            changes |= _companion_variables(service, environment, name, {"PORT": port}, ["PORT"], report)
     return changes
 
 
@@ -72,22 +77,27 @@ def point_to_store(service: Service, environment: Mapping[str, str], store: Stor
     references = {part: store.reference(part) for part in store.parts}
     changes: dict[str, str] = {}
     for (name, text), part in product(environment.items(), store.parts):
-        is_named_so = re.fullmatch(f"(?i).*({store.engine.variable_words}).*?({LOGIN_PARTS[part]})(_FILE)?", name)
-        if is_named_so and store.has_value(part, text) and not (part == "NAME" and DRIVER.fullmatch(text)):
+        # This matches a name such as DB_USER or POSTGRES_PASSWORD_FILE.
+        name_pattern = f"(?i).*({store.engine.variable_words}).*?({LOGIN_PARTS[part]})(_FILE)?"
+        # A value such as "postgres" may select a driver, and not name the database.
+        is_driver = part == "NAME" and DRIVER.fullmatch(text)
+        if re.fullmatch(name_pattern, name) and store.has_value(part, text) and not is_driver:
             changes.setdefault(name, references[part])
     for name, match in addresses_in(environment, store.service).items():
         is_host_name = match.string == match["host"]
         changes[name] = store.reference("HOST") if is_host_name else _rewrite_connection_string(match, store)
         missing_parts = [part for part in store.parts if references[part] not in changes.values()]
-        # In a container the engine's usual port leads to the layer too, but Holdfast sets a variable named PORT.
+        # No port variable is needed, because the engine's default port works in a container. The exception is an
+        # address in HOST: the program would read its port from PORT, which Holdfast sets for another purpose.
         missing_parts = [part for part in missing_parts if part != "PORT" or name == "HOST"]
         # A URL or a connection string holds its own login.
-        needed_parts = missing_parts if match[0] == match.string and not match["scheme"] else []
-        changes |= _set_siblings(service, environment, name, references, needed_parts, report)
+        is_bare_address = match[0] == match.string and not match["scheme"]
+        needed_parts = missing_parts if is_bare_address else []
+        changes |= _companion_variables(service, environment, name, references, needed_parts, report)
     return changes
 
 
-def _set_siblings(
+def _companion_variables(
     service: Service,
     environment: Mapping[str, str],
     address_name: str,
@@ -97,7 +107,7 @@ def _set_siblings(
 ) -> dict[str, str]:
     """Return the variables that accompany an address: DB_PORT and DB_USER go with DB_HOST.
 
-    For a needed part without a variable, one is added under its likely name.
+    If one of ``needed_parts`` has no variable, a variable is added with a guessed name, and the guess is reported.
     """
     prefix = _ADDRESS_NAME.sub("", address_name)
     if prefix == address_name:
@@ -107,7 +117,7 @@ def _set_siblings(
         pattern = re.compile(f"(?i){re.escape(prefix)}(HOST_|URL_|DB_?)?({LOGIN_PARTS[part]})(_FILE)?")
         names = list(filter(pattern.fullmatch, environment))
         if not names and part in needed_parts:
-            # Names in the style of DBHOST are abbreviated.
+            # A program that reads DBHOST usually reads DBPASS, and not DBPASSWORD.
             word = "PASS" if part == "PASSWORD" and prefix.upper().endswith("DB") else part
             names = [prefix + (word.lower() if address_name.islower() else word)]
             reason = f"added, but its name is a guess: look it up. The image's default {part.lower()} would be wrong"
@@ -126,14 +136,17 @@ def _rewrite_connection_string(match: re.Match[str], store: Store) -> str:
         has_port = re.search(r"(?i)\bport=", match.string)
         address = match["key"] + host + ("" if has_port else f"{separator}port={port}")
     elif match["scheme"]:
-        # JDBC takes the login from parameters or other variables, and refuses it in this place.
+        # JDBC refuses a login before the host name. It takes the login from parameters or other variables.
         has_login = match["login"] or not match["scheme"].startswith("jdbc:")
-        address = f"{match['scheme']}{f'{user}:{password}@' if has_login else ''}{host}:{port}"
+        login = f"{user}:{password}@" if has_login else ""
+        address = f"{match['scheme']}{login}{host}:{port}"
     else:
         address = f"{host}:{port}"
         before = re.sub(r"[^\s/]*@tcp\($", f"{user}:{password}@tcp(", before)
     if "NAME" in store.parts:
+        # The path after the address is the name of the database.
         after = re.sub(r"^(\)?)/[^\s?;]*", rf"\1/{store.reference('NAME')}", after)
+    # Replace the values in pairs such as password=… on both sides of the address.
     for part in store.parts:
         pair = re.compile(rf"(?i)((?:^|[\s;?&,])(?:{LOGIN_PARTS[part]})=)[^\s;&,]*")
         before, after = (pair.sub(rf"\1{store.reference(part)}", text) for text in (before, after))
