@@ -43,8 +43,8 @@ def members_with_data(design: Design, component: str) -> list[Member]:
 def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Reading]) -> Operation:
     """Return the steps that replace a member's data with a copy from the others. A leader switches over first.
 
-    ``readings`` must cover all members of the same component as ``member``. Raises RunError if no other member has a
-    healthy copy, and UnreachableError if the leader is unknown.
+    ``readings`` has the observed health of each member, and must cover all members of the component. Raises RunError
+    if no other member has a healthy copy, and UnreachableError if the leader is unknown.
     """
     engine, context = design.components[member.component], design.contexts[member]
     assert engine.membership.rebuild is not None
@@ -61,6 +61,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
             raise _make_refusal(member, f"the leader {donor.name} is corrupt, and must be rebuilt first")
     steps = []
     if is_leader(design, member, readings) and engine.leading.switchover:
+        # An empty host name lets the engine choose the new leader.
         steps.append(engine.leading.switchover(context, ""))
     elif reason := engine.leading.irreplaceable_reason(others):
         raise _make_refusal(member, reason)
@@ -71,10 +72,11 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
         description=f"rebuild {member.name} from the other members",
         reason="its current data is moved to quarantine on that host, if the disk can hold both copies",
         interruption="nothing, but the cluster has one copy of the data fewer until the rebuild is done",
-        pending=lambda current: [] if _has_healthy_copy(current[member]) else [member],
+        pending=lambda new_readings: [] if _has_healthy_copy(new_readings[member]) else [member],
         timeout_s=DATA_TIMEOUT_S,
         always_runs=True,
     )
+    # If a copy is already in progress, do not start another: replace the command with a no-op, and only wait.
     if readings[member].is_full_copy and Code.DATA_CORRUPT not in readings[member].warnings:
         explanation = "it is already receiving a full copy; if it needs another one afterwards, run the command again"
         copy_task = replace(copy_task, argv=("true",), description=f"wait for {member.name}", reason=explanation)

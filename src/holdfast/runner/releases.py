@@ -1,6 +1,6 @@
 """The release store: archives of the sources that went live, kept beside the cluster file for rollbacks.
 
-The name of a release has one or two digests: one for its source, and one for its dependencies. Each digest
+The name of a release consists of a digest of its source and, optionally, a digest of its dependencies. Each digest
 names an archive in the store. A large source is split into *pieces*: large files, and bundles of small files. Each
 piece is an archive of its own, which several releases can share. The source archive then begins with a
 *piece index*, which lists its pieces. See `onhost/pieces.py`.
@@ -86,8 +86,8 @@ class Releases:
         files = tuple(tree())
         with TemporaryDirectory() as temp_dir, self.open_new_archive(digest) as file:
             sizes = (path.lstat().st_size for _, path, _ in files)
-            # A tree that already has a piece index was a release before, and is not split again.
-            use_pieces = sum(sizes) >= _SPLIT_THRESHOLD_BYTES and all(entry[0] != PIECES for entry in files)
+            # A tree that contains a piece index (the file named PIECES) has been split already.
+            use_pieces = sum(sizes) >= _SPLIT_THRESHOLD_BYTES and all(name != PIECES for name, _, _ in files)
             pack(self._store_pieces(files, Path(temp_dir)) if use_pieces else files, file)
 
     def _store_pieces(self, files: Tree, folder: Path) -> Tree:
@@ -148,7 +148,8 @@ class Releases:
     def history(self, layer: str) -> tuple[str, ...]:
         """Return the names of a layer's releases that went live, oldest first; the last one is live now."""
         record = _read_record(release_file(self.folder, layer))
-        return () if record.get(TRIED_KEY) else _history_of(record)
+        is_provisional = record.get(TRIED_KEY)
+        return () if is_provisional else _history_of(record)
 
     def pieces(self, layer: str) -> frozenset[str]:
         """Return the pieces in the store that belong to the releases of a layer."""
@@ -159,8 +160,8 @@ class Releases:
     def select_releases(self, release_by_layer: Mapping[str, str]) -> None:
         """Select a release for each layer in ``release_by_layer``; from now on the design uses these releases.
 
-        Pass all layers in one call, because it ends by removing the archives that are in no layer's history. If the
-        mapping is empty, nothing is removed.
+        Afterwards, unless the mapping is empty, all archives that are in no layer's history are removed. So pass all
+        layers in one call: a first call would remove the new archives of the layers that it does not name.
         """
         for layer, selected in release_by_layer.items():
             earlier_releases = [release for release in self.history(layer) if release != selected]
@@ -178,6 +179,7 @@ class Releases:
         record: dict[str, Any] = {"digest": history[-1], "line": list(history)}
         if not self.history(layer):
             record[TRIED_KEY] = True
+        # Mark a new record as created after Holdfast 1.0, and keep that mark on an existing record.
         if not file.exists() or AFTER_1_0_KEY in _read_record(file):
             record[AFTER_1_0_KEY] = True
         self._write(file, record)
@@ -199,7 +201,9 @@ class Releases:
     def mark_live(self) -> None:
         """Mark provisional releases as live. Call this once every host runs the selected releases."""
         for path in self._history_files():
-            if (record := _read_record(path)).pop(TRIED_KEY, False):
+            record = _read_record(path)
+            was_provisional = record.pop(TRIED_KEY, False)
+            if was_provisional:
                 self._write(path, record)
 
     def _history_files(self) -> tuple[Path, ...]:
@@ -265,12 +269,12 @@ def is_piece(name: str, archive_path: Path) -> bool:
 
 def split_tree(tree: Tree, folder: Path) -> SplitTree:
     """Split a tree into pieces and remaining files; the bundles are written into ``folder``."""
-    remaining_files = {entry[0]: entry for entry in tree}
+    remaining_files = {name: (name, path, mode) for name, path, mode in tree}
     sizes = {name: path.stat().st_size for name, path, _ in remaining_files.values() if not path.is_symlink()}
     separate_files = [remaining_files.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
     for name, members in group_into_bundles(sizes).items():
         bundle_path = folder / PurePath(name).name
-        # Do not compress bundles here: most are already stored, and are written only to compute their hash.
+        # The bundle is not compressed here. Most bundles are in the store already, so only their hash is needed.
         with tarfile.open(bundle_path, "w") as tar:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))

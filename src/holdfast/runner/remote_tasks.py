@@ -36,7 +36,7 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
 
 
 async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
-    """Run a `Once` command on a member's host, reporting every line of its output. Raises RunError."""
+    """Run a command that only one host must run, such as a migration, and report its output. Raises RunError."""
     ctx.report(f"{member.host}: {part.argv[-1]}")
     description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
     await _run_task(
@@ -47,11 +47,14 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
     """Wait for a task that is still running on a host after its operation was interrupted. Raises RunError."""
     ctx.report(f"{host}: an interrupted run began a task at {task['since']}, and it is still running: {task['what']}")
-    await _run_task(ctx, host, task["what"], ())
+    await _run_task(ctx, host, description=task["what"], argv=())
 
 
 async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[str, ...], **options: object) -> None:
-    """Start ``argv`` unless it is empty, and follow the task to its end. For ``options``, see `onhost/task.py`."""
+    """Start ``argv`` as a task on a host, and report its output until it ends.
+
+    If ``argv`` is empty, attach to the task that is already running. For ``options``, see `onhost/task.py`.
+    """
     request = {"argv": argv, "what": description, **options}
     answer: Data = {}
     meter = ProgressMeter()
@@ -61,7 +64,8 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
                 ctx.report(f"{host}: {ctx.redact(event['text'])}")
             elif event["event"] == "progress":
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
-                pace_suffix = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
+                pace = meter.format_pace() if is_working else ""
+                pace_suffix = f"  ({pace} on disk)" if pace else ""
                 text = f"{host}: {ctx.redact(event['text'])}{pace_suffix}"
                 ctx.on_event(Event(text, is_progress=event["replaces_progress"]))
             answer = event.get("answer", answer)

@@ -13,14 +13,15 @@ from holdfast.runner.gate import members_in_roles, observe_members
 def stop_order(design: Design) -> list[str]:
     """Return the components in the order in which to stop them: clients come before their servers.
 
-    System components, such as the firewall, are left out; `clear_host` removes them.
+    Components that direct visitors to a host (``leaves_first``) come before all others. System components, such as
+    the firewall, are left out; `clear_host` removes them.
     """
     names = (name for stage in reversed(design.stages) for name in stage if not design.components[name].system)
     return sorted(names, key=lambda name: not design.components[name].membership.leaves_first)
 
 
 async def remove_cluster(ctx: RunContext) -> None:
-    """Stop all members, each leader after its replicas, and clear all hosts. Raises RunError."""
+    """Stop all members, each leader after its replicas, and remove Holdfast from all hosts. Raises RunError."""
     for name in stop_order(ctx.design):
         engine = ctx.design.components[name]
         members = ctx.reachable_members(name)
@@ -35,7 +36,7 @@ async def remove_cluster(ctx: RunContext) -> None:
 
 
 async def remove_site(ctx: RunContext) -> None:
-    """Stop the members of a standby site, and clear those of its hosts that are alive. Raises RunError."""
+    """Stop the members of a standby site, and remove Holdfast from its reachable hosts. Raises RunError."""
     for name in stop_order(ctx.design):
         await asyncio.gather(*(stop_member(ctx, member) for member in ctx.reachable_members(name)))
     for host in ctx.fleet.wires:
@@ -72,6 +73,7 @@ async def clear_host(ctx: RunContext, host: str) -> None:
         member for member in ctx.design.members_on(host) if ctx.design.components[member.component].system
     ]
     units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
+    # Holdfast has masked the units that the design says must not run.
     masked_units = [unit.name for unit in units if not unit.running]
     request = {"vault": ctx.vault_id, "system": [member.name for member in system_members], "unmask": masked_units}
     answer = await ctx.ask(host, "retire", request)

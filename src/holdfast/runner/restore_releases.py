@@ -1,4 +1,8 @@
-"""Plan the part of a restore in which each application returns to the release that matches its data."""
+"""Plan the rollback of applications during a restore.
+
+Restoring a database to an earlier time also undoes later schema migrations. Each application is therefore rolled back
+to the release that *matches* the data: the last release whose migration had run by that time.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -16,12 +20,13 @@ KEEP_RELEASE_FLAG = "--keep-release"
 def release_steps(
     cluster: Cluster, data_component: str, target_time: datetime | None, keep_release: bool
 ) -> tuple[MatchRelease, ...]:
-    """Return the steps that match each application to its data in ``data_component``, restored to ``target_time``.
+    """Return a rollback step for each application that keeps its data in ``data_component``.
 
-    ``target_time`` is None if the newest data is restored. With ``keep_release``, the live release is not rolled
-    back. Instead, its migration runs again on the restored data.
+    ``target_time`` is the time to which the data is restored, or None for the newest data. With ``keep_release``, the
+    live release is not rolled back. Instead, its migration runs again on the restored data.
     """
     design, steps = cluster.design, []
+    # Each application that records its migrations has a query for them, which names the database that it reads.
     queries = design.hook_results(lambda engine: engine.releases.prepared_query)
     layers_by_component = {
         member.component: design.contexts[member].layer.name

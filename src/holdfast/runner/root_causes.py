@@ -1,4 +1,8 @@
-"""Find out from the servers why a member is unhealthy, and state the cause in a sentence an operator can act on."""
+"""Find out from the servers why a member is unhealthy, and state the cause in a sentence an operator can act on.
+
+Each host receives two requests. The *look* request compares its files, packages and users with the design. The
+*evidence* request returns the state of its units, journals, folders and outgoing connections.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -22,7 +26,7 @@ from holdfast.wire.base import Wire
 
 UNHEALTHY_STATES = (State.DEGRADED, State.DOWN, State.UNKNOWN)
 _MAX_CAUSES = 3
-_APPLY = "holdfast apply"
+_APPLY_COMMAND = "holdfast apply"
 _UNIT_RESULT_TEXTS = {
     "oom-kill": "was killed by the OOM killer",
     "signal": "was killed",
@@ -75,7 +79,7 @@ async def with_root_causes(
     answers, _ = await run_on_hosts(fleet, inspect_host)
     host_by_address = {host.address: host.name for host in design.spec.hosts}
     blocked_connections = frozenset(
-        BlockedConnection(host, host_by_address[address], port, failure == "refused")
+        BlockedConnection(host, host_by_address[address], port, refused=failure == "refused")
         for host, (_, evidence) in answers.items()
         for address, port, failure in evidence["closed_ports"]
     )
@@ -100,8 +104,8 @@ def build_evidence_request(
     ports = {
         (addresses[flow.target], flow.port)
         for flow in design.flows
-        # The host tests each port by connecting to it. Flows that name a ``sender`` are not tested. Transient ports
-        # are not tested either, because their service would mistake the test connection for a peer.
+        # The host tests each port by connecting to it. Skip the flows of one particular system user (``sender``), and
+        # the ports whose service would mistake the test connection for a peer (``transient``).
         if flow.protocol == "tcp" and not (flow.sender or flow.transient)
         if flow.source == host and flow.target in reachable_hosts - {host}
     }
@@ -110,11 +114,10 @@ def build_evidence_request(
 
 
 def units_of(design: Design, member: Member) -> tuple[str, ...]:
-    """Return the units that a member runs, and those whose journal explains its health."""
+    """Return the systemd units that a member runs, and any further units that its health probes name."""
     running_units = [part.name for part in design.parts[member] if isinstance(part, Unit) and part.running]
-    return tuple(
-        dict.fromkeys([*running_units, *(name for probe in probes_of(design, member) for name in probe.units)])
-    )
+    probed_units = [name for probe in probes_of(design, member) for name in probe.units]
+    return tuple(dict.fromkeys(running_units + probed_units))
 
 
 def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data) -> tuple[Finding, ...]:
@@ -124,7 +127,7 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
     problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
     log_reason = find_logged_reason(design, member, evidence).lower()
     # Report each full disk once. ``problems["full"]`` is the number of free bytes, and folders with the same number
-    # are taken to be on the same disk.
+    # are assumed to be on the same disk. Iterating in reverse keeps the first folder of each disk.
     full_folders = {
         problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems
     }
@@ -139,7 +142,7 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
             if "wrong_owner" not in problems:
                 continue
             entry_path, actual_owner, owner = problems["wrong_owner"]
-            remedy = f"on {member.host}: chown -R {owner}: {entry_path}; then {_APPLY}"
+            remedy = f"on {member.host}: chown -R {owner}: {entry_path}; then {_APPLY_COMMAND}"
             causes.append(Finding(f"{entry_path} belongs to {actual_owner}, not to {owner}", remedy=remedy))
     for name in units_of(design, member):
         if cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _journal_of(evidence, name)):
@@ -165,9 +168,9 @@ def unit_cause(
         return None
     # Masked permanently, or until the next boot ("masked-runtime").
     if properties.get("LoadState") == "masked" or properties.get("UnitFileState", "").startswith("masked"):
-        return Finding(f"{name} is masked, so nothing starts it", remedy=f"{_APPLY} unmasks and starts it")
+        return Finding(f"{name} is masked, so nothing starts it", remedy=f"{_APPLY_COMMAND} unmasks and starts it")
     if properties.get("LoadState") == "not-found":
-        return Finding(f"{name} no longer exists", remedy=_APPLY)
+        return Finding(f"{name} no longer exists", remedy=_APPLY_COMMAND)
     if state == "inactive":
         timestamp = properties.get("InactiveEnterTimestamp", "").removeprefix("@")
         time_suffix = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
@@ -177,7 +180,7 @@ def unit_cause(
             outcome = f"exited by itself{time_suffix}"
         else:
             outcome = "is not started"
-        return Finding(f"{name} {outcome}", remedy=f"{_APPLY} starts it")
+        return Finding(f"{name} {outcome}", remedy=f"{_APPLY_COMMAND} starts it")
     outcome = _UNIT_RESULT_TEXTS.get(
         properties.get("Result", ""), f"exits with code {properties.get('ExecMainStatus', '?')}"
     )
@@ -208,6 +211,7 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
     """Yield the changes made to a member outside Holdfast since the last apply."""
     if not look_answer:
         return
+    # The ledger is the host's record of what the last apply has installed.
     ledger, comparisons = look_answer["ledger"], look_answer["states"]
     is_design_applied = ledger["design"] == design.digest
     for part in _diagnostic_parts(design, member):
@@ -217,15 +221,15 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
         if isinstance(part, File | Program):
             written_sha256 = ledger["files"].get(part.path, {}).get("sha256")
             if written_sha256 and comparison["state"] == "absent":
-                yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")
+                yield Finding(f"{part.path} is missing", remedy=f"{_APPLY_COMMAND} writes it again")
             elif written_sha256 and comparison.get("sha256") != written_sha256:
-                remedy = f"holdfast check drift shows the change, {_APPLY} undoes it"
+                remedy = f"holdfast check drift shows the change, {_APPLY_COMMAND} undoes it"
                 yield Finding(f"{part.path} was changed by hand", remedy=remedy)
             elif written_sha256 and comparison.get("reason") not in ("content", "comments"):
-                yield Finding(f"{part.path} is {comparison.get('reason')}", remedy=_APPLY)
+                yield Finding(f"{part.path} is {comparison.get('reason')}", remedy=_APPLY_COMMAND)
         elif is_design_applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"
-            yield Finding(f"{name} is {comparison.get('reason') or 'missing'}", remedy=_APPLY)
+            yield Finding(f"{name} is {comparison.get('reason') or 'missing'}", remedy=_APPLY_COMMAND)
 
 
 def find_connection_causes(
@@ -249,7 +253,10 @@ def find_connection_causes(
 
 
 def _should_listen(design: Design, member: Member, reading: Reading) -> bool:
-    """Return False if a member itself refuses connections: it is down, or a standby of a single instance."""
+    """Return whether a member is expected to accept connections.
+
+    An unhealthy member is not. Nor is the standby of an application that runs on only one host at a time.
+    """
     component = design.components[member.component]
     is_standby = component.kind == "app" and component.leading.roles and reading.role not in component.leading.roles
     return reading.state is State.OK and not is_standby
@@ -286,7 +293,9 @@ def _format_list(items: Iterable[object]) -> str:
     names = [str(item) for item in items]
     if len(names) > 5:
         names = [*names[:4], f"{len(names) - 4} more"]
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    if len(names) < 2:
+        return "".join(names)
+    return f"{', '.join(names[:-1])} and {names[-1]}"
 
 
 def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: str) -> Reading:

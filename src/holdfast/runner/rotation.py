@@ -63,7 +63,7 @@ def design_in_phase(design: Design, phase: Phase) -> Design:
 
 
 def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
-    """Return the components whose members restart, for each remaining phase."""
+    """Return, for each remaining phase of a rotation, the components whose members restart in that phase."""
     designs = {phase: design_in_phase(design, phase) for phase in Phase}
     ca_names = {f"{certificate.authority}.crt" for certificate in design.certificates()}
     credential_names = {f"{certificate.name}.key" for certificate in design.certificates()}
@@ -79,6 +79,7 @@ def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
 
 
 def _find_restarted_components(before: Design, after: Design, changed_value_names: set[str]) -> tuple[str, ...]:
+    """Return the components with a file that needs a restart, and that changes or contains a changed value."""
     components = {
         member.component
         for member, parts in after.parts.items()
@@ -90,7 +91,7 @@ def _find_restarted_components(before: Design, after: Design, changed_value_name
 
 
 def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
-    """Yield each secret that a rotation does not replace, with the reason and what to do instead."""
+    """Yield (name, explanation) for each secret that a rotation does not replace."""
     for secret in cluster.design.secrets():
         if secret.no_rotation_reason:
             yield secret.name, secret.no_rotation_reason

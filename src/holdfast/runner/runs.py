@@ -1,4 +1,7 @@
-"""Runs: every command is recorded in an append-only folder, ``.holdfast/runs/<time>-<verb>-<digest>/``."""
+"""Record each run of a command in an append-only folder, ``.holdfast/runs/<time>-<verb>-<digest>/``.
+
+The *verb* is the first word of the command, and the *digest* is the hash of the design that the command used.
+"""
 
 import getpass
 import json
@@ -19,7 +22,7 @@ from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
 # The files in a run's folder. The list of past runs is built from the SUMMARY_FILES alone.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
-# The file that holds the measurements of a run, by verb (the first word of the command).
+# The file that holds the measurements of a run, by verb.
 RESULT_FILES = {
     "audit": "audit.json",
     "drill": "proof.json",
@@ -63,7 +66,8 @@ class Run:
 
     def __init__(self, cluster_file: Path, command: str, digest: str) -> None:
         started_at, verb = datetime.now(UTC), command.partition(" ")[0]
-        folder_name = f"{started_at:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
+        timestamp = f"{started_at:%Y%m%dT%H%M%S}.{started_at.microsecond // 1000:03}Z"
+        folder_name = f"{timestamp}-{verb}-{digest[:12]}"
         self.folder = runs_folder(cluster_file) / folder_name
         make_private_folder(self.folder)
         is_lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()

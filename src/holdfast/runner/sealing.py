@@ -40,7 +40,7 @@ class Stamp:
     command: str = ""
 
     def has_changes_beyond(self, other: "Stamp") -> bool:
-        """Return whether this stamp has a change that ``other`` lacks: it is newer, or was made concurrently."""
+        """Return whether this stamp is newer than ``other``, or is a different state with the same number."""
         return self.number > other.number or (self.number == other.number and self.id != other.id)
 
 
@@ -70,11 +70,11 @@ def open_current(key: str, sealed: bytes) -> CurrentFile | None:
 
 
 def is_obsolete(key: str, sealed: bytes) -> bool:
-    """Return whether Holdfast 0.1.0 sealed a file.
+    """Return whether a file was sealed by Holdfast 0.1.0.
 
     That version did not seal the name together with the content, so such a file may have been swapped for another.
     """
-    return unseal(key, "", sealed) is not None
+    return unseal(key, name="", sealed=sealed) is not None
 
 
 def sealed_name(key: str, checksum: str) -> str:

@@ -43,6 +43,9 @@ async def send_pieces(
 
 
 async def send_for_unpacking(wire: Wire, file: Path, **request: str) -> None:
-    """Have a host unpack a file; see `onhost.unpack.answer`. Raises HelperError, WireError."""
+    """Send an archive to a host, which unpacks it. Raises HelperError, WireError.
+
+    For the fields of ``request``, see `onhost/unpack.py`.
+    """
     options = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
     await agent.ask(wire, "unpack", request | options, agent.read_in_pieces(file))

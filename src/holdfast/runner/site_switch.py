@@ -1,7 +1,8 @@
 """Switch to the other site.
 
 A *term* is a numbered period during which one site is in charge. The *term keepers* are the members that store
-the current term. A switch only begins a new term; the servers then do the rest by themselves.
+the current term. To switch, the operator's computer only announces a new term. The servers then stop the writes at
+the old site and promote the new site by themselves.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -61,38 +62,42 @@ def plan_site_switch(
     }
     old_site_readings = {member: readings[member] for member in keepers if member not in new_site_readings}
     other_site = next(site.name for site in design.spec.sites if site.name != target_site)
-    if 2 * len(new_site_readings) <= len(design.spec.at(target_site).hosts):
+    has_majority = 2 * len(new_site_readings) > len(design.spec.at(target_site).hosts)
+    if not has_majority:
         raise RunError(
             f"{target_site} can take over only if a majority of its hosts answers; holdfast status says what is wrong"
         )
     current_term = newest_term(keeper_readings)
-    # If the current term already names the target site, this command repeats an earlier one and continues its term.
-    # However, giving up the other site in the middle of a switch needs a new term.
+    # If the current term already names the target site, an earlier switch began that term, and this one resumes it.
+    # However, a new term is needed if the other site is declared lost while that switch is still unfinished.
     is_resuming = current_term.site == target_site and (
         not is_other_lost or all(_is_serving(reading, current_term) for reading in new_site_readings.values())
     )
     term = current_term if is_resuming else Term(current_term.number + 1, target_site, is_other_lost)
-    if not is_resuming and not is_other_lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
+    is_new_planned_switch = not is_resuming and not is_other_lost
+    if is_new_planned_switch and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
         hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {target_site} --lost {other_site}"
         raise RunError("\n  ".join((f"{target_site} cannot take over without loss now:", *reasons)) + f"\n{hint}")
     first_keeper = min(new_site_readings)
     make_argv = design.components[first_keeper.component].leading.begin_term
     assert make_argv
 
-    def pending(current: Readings) -> list[Member]:
+    def list_pending_members(current: Readings) -> list[Member]:
         for milestone in _list_milestones(current[first_keeper], term):
             on_milestone(milestone)
         return [member for member in new_site_readings if not _is_serving(current[member], term)]
 
+    if is_other_lost:
+        reason = _describe_data_loss(new_site_readings, old_site_readings, target_site, other_site)
+    else:
+        reason = f"{other_site} stops writing, {target_site} catches up, then takes writes"
     promote_task = Task(
         first_keeper,
         make_argv(term),
         description=f"term {term.number}: {target_site} takes over from {other_site}",
-        reason=_describe_data_loss(new_site_readings, old_site_readings, target_site, other_site)
-        if is_other_lost
-        else f"{other_site} stops writing, {target_site} catches up, then takes writes",
+        reason=reason,
         interruption=_CACHES_NOTE if is_other_lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
-        pending=pending,
+        pending=list_pending_members,
     )
     steps: tuple[Task, ...] = (promote_task,)
     if is_other_lost and old_site_readings:
@@ -139,6 +144,8 @@ def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Ite
 
 
 def _make_fence_task(old_site_readings: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
+    """Return the task that tells the old site about the new term, and waits until that site has stopped writing."""
+
     def may_write(reading: Reading) -> bool:
         knows_term = reading.facts.get(site_state.TERM_FACT) == str(term.number)
         return not knows_term or bool(reading.facts[site_state.WRITING_FACT])
@@ -165,6 +172,7 @@ def _is_in_term(reading: Reading, term: Term) -> bool:
 
 
 def _is_serving(reading: Reading, term: Term) -> bool:
+    """Return whether a member is in ``term``, and reports that all layers of its site accept writes."""
     return _is_in_term(reading, term) and not reading.facts[site_state.NOT_WRITING_FACT]
 
 
@@ -175,7 +183,7 @@ def _list_switch_obstacles(design: Design, keeper_readings: Readings) -> Iterato
     yield from sorted({reading.facts[site_state.NOT_READY_FACT] for reading in keeper_readings.values()} - {""})
 
 
-def _highest_by_layer(readings: Readings, prefix: str) -> dict[str, float]:
+def _find_highest_by_layer(readings: Readings, prefix: str) -> dict[str, float]:
     """Return, for each layer, the highest number that any member reports as the fact ``prefix`` + layer."""
     facts = (fact for reading in readings.values() for fact in reading.facts.items())
     numbers = sorted((float(text), name.removeprefix(prefix)) for name, text in facts if name.startswith(prefix))
@@ -185,7 +193,7 @@ def _highest_by_layer(readings: Readings, prefix: str) -> dict[str, float]:
 
 def find_replicated_until(readings: Readings) -> dict[str, datetime]:
     """Return, by layer, the time up to which the standby site has all writes."""
-    unix_times = _highest_by_layer(readings, site_state.COMPLETE_UNTIL_PREFIX)
+    unix_times = _find_highest_by_layer(readings, site_state.COMPLETE_UNTIL_PREFIX)
     return {layer: datetime.fromtimestamp(unix_time, UTC) for layer, unix_time in unix_times.items()}
 
 
@@ -203,13 +211,18 @@ def _describe_data_loss(
         time_text = f"{until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC"
         age_s = (datetime.now(UTC) - until).total_seconds()
         sentences.append(f"{new_name} has all writes to {layer} up to {time_text}, {age_s:.0f} s ago")
-    new_counts = _highest_by_layer(new_site_readings, site_state.TRANSACTIONS_PREFIX)
-    old_counts = _highest_by_layer(old_site_readings, site_state.TRANSACTIONS_PREFIX)
+    new_counts = _find_highest_by_layer(new_site_readings, site_state.TRANSACTIONS_PREFIX)
+    old_counts = _find_highest_by_layer(old_site_readings, site_state.TRANSACTIONS_PREFIX)
     for layer in replicated_until:
         if layer in new_counts and layer in old_counts:
             lost_count = max(old_counts[layer] - new_counts[layer], 0)
             sentences.append(f"So far {old_name} has up to {lost_count:,.0f} more transactions in {layer}")
-    layer_lists = (reading.facts[site_state.NOT_WRITING_FACT].split(", ") for reading in new_site_readings.values())
-    for layer in sorted(set[str]().union(*layer_lists) - {"", *replicated_until}):
+    read_only_layers = {
+        layer
+        for reading in new_site_readings.values()
+        for layer in reading.facts[site_state.NOT_WRITING_FACT].split(", ")
+        if layer
+    }
+    for layer in sorted(read_only_layers.difference(replicated_until)):
         sentences.append(f"{new_name} does not report a complete copy of {layer}: much of it may be missing")
     return ". ".join((*sentences, warning))

@@ -1,7 +1,7 @@
 """Add or remove a whole site.
 
-Like every transition (see `transition.py`), this may be interrupted. Its progress is recorded in the *layout*, the
-stored record of which members run on which hosts.
+Like every change of hosts (a *transition*; see `transition.py`), this may be interrupted. Its progress is saved in
+the *layout*, the stored record of which members run on which hosts. To *clear* a host is to remove Holdfast from it.
 """
 
 from collections.abc import Container, Mapping
@@ -80,8 +80,8 @@ class TwoSiteTransition(Transition):
         """
         if moves := await Transition.check_and_describe(self, fleet, host_states):
             return moves
-        is_current = self.excluded_hosts.issuperset(self.current_layout.outdated_hosts)
-        return () if is_current else ("record the layout of each site",)
+        hosts_to_update = set(self.current_layout.outdated_hosts) - self.excluded_hosts
+        return ("record the layout of each site",) if hosts_to_update else ()
 
     def record_layout(self, layout: Layout) -> None:
         """Record the layout. An excluded host is marked as outdated if it has missed a change of members."""
@@ -109,9 +109,10 @@ class SiteAddition(Transition):
         """Make the changes of a plan. Raises RunError."""
         first_site, second_site = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
         if not self.current_layout.unsettled_members:
-            # If the cluster had a standby site before, a restore may have brought traces of that site back into the
-            # data. Remove them first.
-            await _forget_sites(ctx, first_site, set(ctx.design.spec.layers).difference(self.current_layout.layers))
+            # This is a fresh start, not the resumption of an interrupted run. If the cluster once had a standby site,
+            # a restore may have brought records of that site back into the data. Remove them first.
+            new_layers = set(ctx.design.spec.layers).difference(self.current_layout.layers)
+            await _forget_sites(ctx, first_site, new_layers)
             standby = ctx.design.spec.sites[1].name
             write_layout(
                 self.folder,
@@ -155,7 +156,8 @@ class SiteRemoval(Transition):
     async def clear_leaving_host(self, ctx: RunContext, host: str) -> None:
         """Clear a host using the two-site design, so that its stored term is deleted too.
 
-        A leftover term would be higher than the first terms of a site that is added later, and would overrule them.
+        The term is a counter of site switches, and the highest term decides which site is in charge. If a site is
+        added later, counting starts again, so a leftover term would overrule the new ones.
         """
         await removal.clear_leaving_host(replace(ctx, design=self.clearing_phase.before), host)
 
@@ -187,11 +189,14 @@ class SiteRemoval(Transition):
             fleet = _extend_fleet(ctx.fleet, former_wires)
             for member in find_term_keepers(phase.before.at(remaining_site)):
                 if member.host in fleet.wires:
-                    # Otherwise a host that rebooted during the removal would wait for the removed site for ever.
+                    # Let the host serve without a confirmation that its site is in charge. Otherwise, if it has
+                    # rebooted during the removal, it would wait for the removed site for ever.
                     open_gate_argv = phase.before.components[member.component].leading.open_gate
                     await fleet.run(member.host, open_gate_argv, COMMAND_TIMEOUT_S)
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
-        two_site_design = removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before
+        # Only a two-site design has the commands that forget a site. Build one with the hosts that now remain.
+        updated_layout = layout_during_removal(phase, layout_of(ctx.design))
+        two_site_design = removal_phase(updated_layout, ctx.design).before
         await _forget_sites(ctx, two_site_design.at(remaining_site))
         # Make a new backup. The latest backup may predate the last site switch, and so lack the other site's
         # writes. The record of that switch is gone now, so a restore could no longer detect this.

@@ -1,10 +1,10 @@
 """Store the cluster's state (vault, releases, history) on its servers, so that another computer can take over.
 
-The copies are sealed with the recovery key, and every change to the cluster updates them on all servers.
+The copies are *sealed* (encrypted and authenticated) with the recovery key, and updated by every change.
 Names, numbers and contents that come back from a server are untrusted until `sealing` has verified them.
 
-Each version of the state has a *stamp*; see `Stamp`. A server also keeps an unsealed copy of the stamp in its ledger,
-the file that records what Holdfast has installed there.
+Each version of the state has a *stamp*: its number, time and author. A server also keeps an unsealed copy of the
+stamp in its ledger, the file that records what Holdfast has installed there.
 """
 
 import base64
@@ -68,11 +68,11 @@ class JoinResult:
 
 @dataclass(frozen=True, slots=True)
 class _SealedCopy:
-    """The sealed files on one server, in one storage or in one folder.
+    """One copy of the sealed state, found on a server, in a backup storage or in a local folder.
 
     - ``current``: the decrypted file ``current``; None if the key does not decrypt it.
     - ``claimed_stamp``: the unverified stamp from a server's ledger.
-    - ``is_obsolete``: whether Holdfast 0.1.0 sealed the files.
+    - ``is_obsolete``: whether the files were sealed by Holdfast 0.1.0, whose format is no longer accepted.
     """
 
     location: str
@@ -153,7 +153,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
             upload = {"file_to_store": name, "size_bytes": len(seal_release(name))}
             await agent.ask(wire, "state", upload, single_chunk(seal_release(name)))
         if missing:
-            # A server switches to the new state only when it has all files.
+            # Repeat the first request: a server switches to the new state only when it has all files.
             await agent.ask(wire, "state", request)
 
     _, failures = await run_on_hosts(fleet, push_to_host)
@@ -161,7 +161,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
 
 
 def _is_private(design: Design, host: str) -> bool:
-    """Return whether only root may read the state on a host. False if a member there must read it for backups."""
+    """Return whether only root may read a host's state, which is so unless a member there backs the state up."""
     parts = (part for member in design.members_on(host) for part in design.parts[member])
     return not any(isinstance(part, Directory) and part.path == STATE_FOLDER for part in parts)
 
@@ -231,8 +231,8 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_SealedCopy]:
     answers, failures = await run_on_hosts(fleet, fetch_copy)
     if copies := [copy for copy in answers.values() if copy]:
         return copies
-    # After NoStateError the caller tries `pull_from_storage`, which gives a server the storage's credentials. That
-    # must happen only if every server has confirmed that it has no state.
+    # Raise NoStateError only if every server has confirmed that it has no state, because the caller then falls back
+    # on `pull_from_storage`, which hands the storage's credentials to a server.
     if host_errors := {**fleet.unreachable, **failures}:
         reasons = "\n".join(host_errors.values())
         raise RunError(f"no reachable server has the cluster's state; these could not be asked:\n{reasons}")
@@ -304,8 +304,8 @@ def _select_newest(copies: Sequence[_SealedCopy]) -> CurrentFile:
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
     decrypted_states = [copy.current for copy in copies if copy.current]
     newest = max(decrypted_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # If the key has been replaced, it decrypts only the copies on servers that missed the replacement. To detect
-    # this, count the unreadable copies that claim to be newer. The readable ones must outnumber them.
+    # An outdated recovery key still decrypts the copies on servers that missed its replacement. So accept the key
+    # only if the copies that it decrypts outnumber the undecryptable copies that claim to be newer.
     claimed_stamps = [copy.claimed_stamp for copy in copies if not copy.current]
     if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(decrypted_states):
         return newest

@@ -1,4 +1,4 @@
-"""Continue from the only surviving server.
+"""Recover a cluster from its only surviving server, after all other servers were lost.
 
 The steps are:
 - `assess_losses` reports what may be lost.
@@ -13,7 +13,6 @@ import asyncio
 import time
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from holdfast.design.design import Design
 from holdfast.design.layout import Layout, layout_of
@@ -52,12 +51,13 @@ def make_departure_phase(layout: Layout, single_host_design: Design) -> Phase:
 
     The lost hosts are listed in ``Phase.released``.
     """
-    lost_hosts = layout.host_names - {single_host_design.spec.hosts[0].name}
+    survivor = single_host_design.spec.hosts[0].name
+    lost_hosts = layout.host_names - {survivor}
     return plan_phases(layout, single_host_design, frozenset(lost_hosts))[0]
 
 
 def collect_survival_commands(design: Design) -> dict[Member, Survival]:
-    """Return the `Survival` commands of every member whose engine defines them."""
+    """Return the commands that assess and detach each member's data, for the engines that define them."""
     return design.hook_results(lambda engine: engine.membership.survive)
 
 
@@ -66,9 +66,8 @@ def refuse_missing_copies(design: Design, phase: Phase) -> None:
     for member, survival in collect_survival_commands(phase.after).items():
         # A member that offers no service in the current design only votes, and has no data.
         offers_service = member in design.declarations and design.declarations[member].offers
-        if survival.assess_argv and not (
-            offers_service and member.host in phase.start.settled_copies(member.component)
-        ):
+        is_data_required = bool(survival.assess_argv)
+        if is_data_required and not (offers_service and member.host in phase.start.settled_copies(member.component)):
             raise RunError(
                 f"{member.host} has no complete copy of layer {phase.after.contexts[member].layer.name}; nothing was "
                 "changed. Bring back a host that has one, or restore the backups (docs/how-to/backups.md)"
@@ -105,8 +104,8 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
 
 
 async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
-    answers = await asyncio.gather(*map(partial(_is_alive, cluster, ctx, phase), phase.released))
-    if live_hosts := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
+    results = await asyncio.gather(*(_is_alive(cluster, ctx, phase, host) for host in phase.released))
+    if live_hosts := [host.name for host, is_alive in zip(phase.released, results, strict=True) if is_alive]:
         raise RunError(
             f"still answering: {', '.join(live_hosts)}; nothing was changed. These hosts may have newer data: "
             "repair the cluster (holdfast diagnose), or switch off every host that you want to give up"
@@ -119,8 +118,8 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
         peer for member in phase.before.members_on(host.name) for peer in phase.before.declarations[member].peers
     )
     ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
-    (wire,) = ctx.fleet.wires.values()
-    output = await wire.run(
+    (survivor_wire,) = ctx.fleet.wires.values()
+    output = await survivor_wire.run(
         ("sh", "-c", OPEN_PORTS_SCRIPT, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S
     )
     if output.exit_code:
@@ -171,9 +170,9 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
             removed_components = layout.members.keys() - design.components
             for name in dict.fromkeys((*removal.stop_order(phase.before), *removed_components)):
                 await removal.stop_member(ctx, Member(name, survivor))
-            # Applying the system components, such as the firewall, locks the lost hosts out. This must come after
-            # the members have stopped, because it waits until the survivor is healthy. The survivor is not healthy
-            # while its members are trying to start without a quorum.
+            # Applying the system components, such as the firewall, locks the lost hosts out. That step waits until
+            # the survivor is healthy, which it cannot be while its members are trying to start without a quorum.
+            # That is why the members were stopped first.
             ctx.report(f"locking out {', '.join(host.name for host in phase.released)}")
             await converge.apply_system_components(ctx)
             for host, argv in membership.list_forget_commands(phase):

@@ -1,9 +1,10 @@
-"""Copy the history of backups, logs and metrics to new hosts; see `History`. Every step is idempotent.
+"""Copy stored backups, logs and metrics to new hosts. Every step is idempotent.
 
-A *keeper* is a host that stores such a history. A new keeper is first *seeded* with a full copy, and later *catches
-up* with the files that the old keeper has received since. *Maintenance* is an engine's own work on these files,
-such as expiring or compacting them. A move is *reverted* if the operator applies the previous cluster file before
-the move has finished.
+A folder of such files is called a *history*, and a host that stores one is its *keeper*. A new keeper is first
+*seeded* with a full copy, and later *catches up* with the files that the old keeper has received since.
+
+*Maintenance* is an engine's own work on these files, such as expiring or compacting them. A move to a new keeper is
+*reverted* if the operator applies the previous cluster file before the move has finished.
 
 Files pass through the operator's connections, so no host needs a key or an open port for another host's data.
 """
@@ -138,7 +139,8 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             # This first pass may take hours, so it does not take the lock, and backups continue meanwhile.
             if await mirror(ctx, source, target):
                 store_pairs.append((source, target))
-    # A history without immutable files cannot catch up later. It is copied last, so that its copy is recent.
+    # Catching up later copies only immutable files. For a history that has none, this second pass is the final copy,
+    # so such histories are sorted last to miss as little as possible.
     for source, target in sorted(store_pairs, key=lambda pair: not pair[0].history.immutable_files):
         ctx.report(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
         async with source.locked():
@@ -151,7 +153,9 @@ async def _mirror_until_stable(ctx: RunContext, source: HistoryStore, target: Hi
     The engine may have moved the data of a vanished file into a new file, which that pass has not copied.
     """
     for _ in range(MAX_PASSES):
-        if (await mirror(ctx, source, target)).keys() <= (await source.list_files(source.history.files)).keys():
+        files_before = await mirror(ctx, source, target)
+        files_after = await source.list_files(source.history.files)
+        if files_before.keys() <= files_after.keys():
             return
     raise RunError(f"{source.host}: files in {source.history.folder} keep vanishing during the copy. Apply again")
 
@@ -161,14 +165,15 @@ async def mirror(ctx: RunContext, source: HistoryStore, target: HistoryStore) ->
     source_files = await source.list_files(source.history.files)
     target_files = await target.list_files(source.history.files)
     changed = {name: metadata for name, metadata in source_files.items() if target_files.get(name) != metadata}
-    await _copy(ctx, source, target, changed, sorted(target_files.keys() - source_files.keys()))
+    await _copy(ctx, source, target, changed, obsolete_names=sorted(target_files.keys() - source_files.keys()))
     return source_files
 
 
 async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
     """Copy to each new keeper the data that the old keeper has received since seeding. Raises RunError.
 
-    If a move is reverted, the data is copied in the opposite direction.
+    If a move is reverted, the data is copied in the opposite direction. Data that cannot be copied as files is sent
+    by the engine's own backfill command.
     """
     for transfer in transfers:
         final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
@@ -227,14 +232,16 @@ async def copy_missing_files(ctx: RunContext, source: HistoryStore, target: Hist
         for name, metadata in source_files.items()
         if name not in target_files and not name.startswith(skipped_folders)
     }
-    await _copy(ctx, source, target, missing, ())
+    await _copy(ctx, source, target, missing, obsolete_names=())
     return skipped_folders
 
 
 async def _copy(
     ctx: RunContext, source: HistoryStore, target: HistoryStore, listing: Listing, obsolete_names: Sequence[str]
 ) -> None:
-    size_bytes, failures = sum(size for size, _ in listing.values()), list[Exception]()
+    """Send the files in ``listing`` from source to target, and delete the ``obsolete_names`` on the target."""
+    size_bytes = sum(size for size, _ in listing.values())
+    failures: list[Exception] = []
 
     async def relay_events() -> AsyncIterator[bytes]:
         sent_bytes = reported_bytes = 0

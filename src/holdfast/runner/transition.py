@@ -1,4 +1,4 @@
-"""Carry out a transition: members leave and join, phase by phase.
+"""Carry out a transition: a change in which members leave or join the cluster, in one or more phases.
 
 The *layout* is the stored record of which members run on which hosts. It is written before each step that changes it,
 so the next apply can resume an interrupted transition, with the same cluster file or a different one. A member that
@@ -102,7 +102,7 @@ def refuse_layout(folder: Path, design: Design) -> None:
     """
     layout = read_layout(folder)
     refuse_tunnel_switch(layout, design)
-    # The backups of a cluster that has lost all its servers need the same engines too.
+    # After all servers were lost, the former layout counts: restoring the backups needs the same engine versions.
     _refuse_other_debian(layout or read_layout(folder, FORMER_LAYOUT), design)
     if layout and layout.survivor:
         raise RunError(f"holdfast restore --survivor {layout.survivor} was interrupted: run it again first")
@@ -189,10 +189,9 @@ class Transition:
         surviving_repositories = {
             repository for name in names for repository in surviving_archives(self.phases, name)
         }
-        repositories = dict(
-            enumerate((repository for name in names for repository in first_phase.start.archives[name]), start=1)
-        )
-        dropped_repositories = set(repositories.values()) - surviving_repositories - self.excluded_hosts
+        old_repositories = [repository for name in names for repository in first_phase.start.archives[name]]
+        repositories = dict(enumerate(old_repositories, start=1))
+        dropped_repositories = set(old_repositories) - surviving_repositories - self.excluded_hosts
         # During a transfer the inventories cannot be compared, because the hosts use different repositories.
         if first_phase.start.transfers or not dropped_repositories:
             return []
@@ -212,13 +211,12 @@ class Transition:
         unlisted_databases = []
         if not first_phase.start.unsettled_members:
             unlisted_databases = find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
+        all_databases = {*unlisted_databases, *(inventory.database for inventory in inventories)}
         return [
             f"no remaining repository has a backup of {name}. "
             "Run holdfast backup run with the previous cluster file first"
             + (f"; if {name} is new, add it in a separate apply" if name in unlisted_databases else "")
-            for name in sorted(
-                {*unlisted_databases, *(inventory.database for inventory in inventories)} - backed_up_databases
-            )
+            for name in sorted(all_databases - backed_up_databases)
         ]
 
     @asynccontextmanager
@@ -247,7 +245,8 @@ class Transition:
     ) -> None:
         """Apply a plan. ``push_state`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
-            # In a rotation or another command, a failure probably has a cause that all applications share.
+            # Only a plain apply continues after one application has failed. During a rotation or any other command,
+            # the cause of the failure probably affects all applications.
             await converge.apply(ctx, plan, keep_going=command == "apply" and not ctx.design.spec.rotation)
             self.record_layout(layout_of(ctx.design))
             return
@@ -335,7 +334,7 @@ class Transition:
         if phase.joining:
             await membership.join(ctx, phase)
         if phase.transfers:
-            # The old members run until the new ones have caught up.
+            # Apply everything except removals ("-"): the old members must run until the new ones have caught up.
             plan = await _replan(ctx)
             await converge.apply(
                 ctx, replace(plan, changes=tuple(change for change in plan.changes if change.action != "-"))
@@ -376,8 +375,8 @@ def make_phase_fleet(design: Design, fleet: Fleet, former_wires: Mapping[Host, W
 async def _replan(ctx: RunContext) -> Plan:
     host_states, failures = await inspect_hosts(ctx.design, ctx.fleet, ctx.values)
     plan = make_plan(ctx.design, host_states, failures, ctx.secret_names)
-    # A takeover stops a service that Holdfast does not manage. The confirmed takeovers are already done, so the
-    # operator has not agreed to any in this plan.
+    # A takeover stops a service that Holdfast does not manage, and needs the operator's consent. All takeovers that
+    # the operator confirmed are done by now, so any takeover in this plan is unconfirmed and must be refused.
     if reasons := failures | {change.member.host: change.description for change in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))
     return plan

@@ -76,7 +76,7 @@ class Vault:
     def __init__(self, path: Path, values: dict[str, str]) -> None:
         self.path = path
         self._values = values
-        self._saved = dict(values)
+        self._saved_values = dict(values)
 
     @classmethod
     def beside(cls, cluster_file: Path) -> "Vault":
@@ -91,7 +91,7 @@ class Vault:
 
     @property
     def id(self) -> str:
-        """The vault's identifier. Servers store it too, so that another vault cannot take the cluster over."""
+        """The vault's identifier. Servers store it too, and refuse changes from an operator with another vault."""
         return self._values.setdefault(ID, secrets.token_hex(8))
 
     @property
@@ -143,7 +143,7 @@ class Vault:
         return empty_key_pairs | stored_values | computed_values | filled_templates
 
     def _ensure_certificates(self, design: Design, now: datetime) -> dict[str, str]:
-        """Return the certificates and issuers that servers need, and the CAs that they trust."""
+        """Return the certificates and intermediate CAs that servers need, and the root CAs that they trust."""
         if not self.is_new and SEPARATE_CAS not in self._values:
             raise VaultError(f"{self.path} was written by {OBSOLETE_VERSION}")
         self._values[SEPARATE_CAS] = "yes"
@@ -187,17 +187,17 @@ class Vault:
             values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
             values |= {name: values[new_value_name(name)] for name in values if new_value_name(name) in values}
         elif phase is Phase.REVOKE:
-            # A new generation makes the servers replace their shared keys. It must not start sooner: the earlier
-            # phases accept the old certificates, so a thief could have used a stolen one to fetch the new keys.
+            # Make the servers replace the keys that they share among themselves. This must not happen sooner: the
+            # earlier phases accept the old certificates, so a thief could use a stolen one to fetch the new keys.
             self.start_generation()
         elif phase is Phase.NONE:
             rotation_prefixes = (PHASE_KEY, old_value_name(""), new_value_name(""))
             self._values = {name: text for name, text in values.items() if not name.startswith(rotation_prefixes)}
 
     def start_generation(self) -> None:
-        """Set a new `GENERATION` (in memory), which makes the servers distrust the keys that they shared before.
+        """Change the value `GENERATION` (in memory), which makes the servers distrust the keys they shared before.
 
-        The value is random, so that an intruder cannot prepare for the next one.
+        The value is random rather than a counter, so that an intruder cannot predict the next one.
         """
         self._values[GENERATION] = secrets.token_hex(8)
 
@@ -234,7 +234,7 @@ class Vault:
         The token stays secret until the operator gives the host up as lost. If that host returns and sees its token,
         it knows that it has been removed from the cluster.
         """
-        return f"{TOKEN_PREFIX}{host}" in self._saved
+        return f"{TOKEN_PREFIX}{host}" in self._saved_values
 
     def give_up_host(self, host: str, address: str, now: float) -> None:
         """Record a host as lost, which publishes its lock-out token; see `LostHost`. ``now`` is a Unix time.
@@ -253,7 +253,8 @@ class Vault:
 
     def forget_imports(self, layer: str = "") -> None:
         """Forget the import of one application, or of all. This closes `closed_until_import` applications."""
-        for name in (layer,) if layer else self.imported_layers:
+        layers = (layer,) if layer else self.imported_layers
+        for name in layers:
             self._values.pop(f"{IMPORTED_PREFIX}{name}", None)
 
     @property
@@ -290,7 +291,7 @@ class Vault:
             if not name.endswith(".crt")
             and name not in (ID, CLUSTER, PHASE_KEY, GENERATION)
             and len(text) >= MIN_SECRET_LENGTH
-            if not name.startswith((f"{PUBLIC_KEY_PREFIX}/", STAGING_PREFIX, LIVE_IMPORT_PREFIX, FIRST_LAYER_PREFIX))
+            and not name.startswith((f"{PUBLIC_KEY_PREFIX}/", STAGING_PREFIX, LIVE_IMPORT_PREFIX, FIRST_LAYER_PREFIX))
         }
 
     @property
@@ -301,7 +302,7 @@ class Vault:
     @property
     def has_unsaved_changes(self) -> bool:
         """Whether any value has changed since the vault was opened or last saved."""
-        return self._values != self._saved
+        return self._values != self._saved_values
 
     def save(self) -> None:
         """Write the vault atomically, readable by its owner only."""
@@ -309,7 +310,7 @@ class Vault:
             return
         make_private_folder(self.path.parent)
         files.replace(self.path.resolve(), json.dumps(self._values, indent=1, sort_keys=True), 0o600)
-        self._saved = dict(self._values)
+        self._saved_values = dict(self._values)
         self._export_ca()
 
     def _export_ca(self) -> None:

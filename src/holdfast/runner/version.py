@@ -14,7 +14,7 @@ OBSOLETE_VERSION = (
 def refuse_newer(host: str, applied_by: str) -> None:
     """Raise RunError if a newer version of Holdfast has changed a host. ``applied_by`` is that version, or "".
 
-    An older version would reinstall older programs and remove parts that it does not recognize.
+    An older version would reinstall its own older programs, and remove files and services that it does not know.
     """
     if _parse_version(applied_by) > _parse_version(__version__):
         raise RunError(

@@ -1,6 +1,7 @@
 """List the network paths that a design needs, and evaluate the results of testing them. All functions are pure."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from holdfast.design.design import Design
 from holdfast.model.component import TUNNEL_PACKET_BYTES
@@ -13,10 +14,11 @@ from holdfast.runner.preflight.findings import Check, refusal, warning
 
 # The round-trip times above which the preflight warns. The limit within a site is low, because every commit waits for
 # such a round trip. Commits do not wait for the other site.
-ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
-# A late reply counts as a lost packet, and one or two of those are normal on a busy machine.
+ROUND_TRIP_WARN_S, CROSS_SITE_ROUND_TRIP_WARN_S = 0.01, 0.2
+# The preflight warns if this many packets are lost. One or two are normal on a busy machine, because a late reply
+# counts as a lost packet.
 LOST_PACKETS_WARN = 3
-_FIREWALLS = "in the provider's firewall and on the servers"
+_IN_ALL_FIREWALLS = "in the provider's firewall and on the servers"
 # The name of a source host, and a port that it must reach.
 NetworkPath = tuple[str, Target]
 
@@ -35,13 +37,15 @@ def list_required_paths(
         for flow in flows
         if not spec.wireguard or flow.outside
     }
-    names = sorted(sources)
+    source_names = sorted(sources)
     vrrp_pairs = {(source, target.host) for source, target in paths if target.protocol == "vrrp"}
-    # Test VRRP one way only: it has no ports, so a stateful firewall would take the reverse packets for replies.
+    # Test VRRP in only one direction per pair of hosts. It has no ports, so a stateful firewall would treat the
+    # packets of the second test as replies to the first, and let them pass.
     reverse_pairs = {
         (source, target)
         for source, target in vrrp_pairs
-        if (target, source) in vrrp_pairs and not _is_initiator(names.index(source), names.index(target))
+        if (target, source) in vrrp_pairs
+        and not _is_initiator(source_names.index(source), source_names.index(target))
     }
     return tuple(
         (source, target)
@@ -53,7 +57,8 @@ def list_required_paths(
 def _is_initiator(source_index: int, target_index: int) -> bool:
     """Return whether the source, rather than the target, sends the test packets for this pair of hosts.
 
-    The direction alternates, so that with three or more hosts each one receives a test.
+    The arguments are positions in the sorted list of hosts. If the distance between them is odd, the earlier host
+    sends; otherwise the later one does. With three or more hosts, every host then receives at least one test.
     """
     is_distance_odd = (target_index - source_index) % 2 == 1
     return source_index < target_index if is_distance_odd else source_index >= target_index
@@ -63,12 +68,12 @@ def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]
     """Return the public ports of ``hosts``. Skip hosts that the operator's computer cannot reach directly."""
     spec = design.spec
     flows = (flow for flow in design.flows if flow.target in hosts and not flow.source and flow.protocol == "tcp")
-    offered = ((spec.host(flow.target), flow.port) for flow in flows if flow.port != spec.ssh.port)
-    targets = {
-        Target(host.name, host.external_address, "tcp", port)
-        for host, port in offered
-        if not spec.edge.is_behind_balancer and (host.public or not (host.ssh or spec.ssh.jump))
-    }
+    targets = set()
+    for flow in flows:
+        host = spec.host(flow.target)
+        is_directly_reachable = host.public or not (host.ssh or spec.ssh.jump)
+        if flow.port != spec.ssh.port and is_directly_reachable and not spec.edge.is_behind_balancer:
+            targets.add(Target(host.name, host.external_address, "tcp", flow.port))
     return tuple(sorted(targets))
 
 
@@ -78,31 +83,42 @@ def format_ports(targets: Iterable[Target]) -> str:
     return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
 
+class _PathFailure(NamedTuple):
+    """A host and address at which a test failed, with the error."""
+
+    host: str
+    address: str
+    error: str
+    is_vrrp: bool
+
+
 def check_blocked_paths(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check for paths that got no reply. Sending hosts with the same failure are reported together."""
     failed_targets = group_by_key(
-        ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
+        ((source, _PathFailure(target.host, target.address, echo.error, is_vrrp=target.protocol == "vrrp")), target)
         for source, result in sorted(results.items())
         for target, echo in result.echoes
         if echo.error
     )
     sources_by_failure = group_by_key(
-        ((*key, format_ports(targets)), source) for (source, *key), targets in failed_targets.items()
+        ((failure, format_ports(targets)), source) for (source, failure), targets in failed_targets.items()
     )
-    blocked_pairs = {(source, host) for source, host, *_, is_vrrp in failed_targets if not is_vrrp}
+    blocked_pairs = {(source, failure.host) for source, failure in failed_targets if not failure.is_vrrp}
     reachable_pairs = {(source, route.host) for source, result in results.items() for route in result.routes}
-    for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
+    fully_blocked_pairs = blocked_pairs - reachable_pairs
+    for (failure, ports), sources in sources_by_failure.items():
+        host, address, error, is_vrrp = failure
         if not is_vrrp:
             problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
-            remedy = f"allow this traffic between the hosts, {_FIREWALLS}"
+            remedy = f"allow this traffic between the hosts, {_IN_ALL_FIREWALLS}"
             if any((source, host) not in reachable_pairs for source in sources):
                 remedy = f"check subnets and routes, and {remedy}"
-            yield refusal(Check.REACH, str(host), problem, remedy)
+            yield refusal(Check.REACH, host, problem, remedy)
         # Report VRRP separately only if other traffic passes; a completely blocked path was reported above.
-        elif peers := [source for source in sources if (source, host) not in blocked_pairs - reachable_pairs]:
+        elif peers := [source for source in sources if (source, host) not in fully_blocked_pairs]:
             problem = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
-            remedy = f"allow that protocol {_FIREWALLS}; or remove `vip` and use a load balancer"
-            yield refusal(Check.VRRP, str(host), problem, remedy)
+            remedy = f"allow that protocol {_IN_ALL_FIREWALLS}; or remove `vip` and use a load balancer"
+            yield refusal(Check.VRRP, host, problem, remedy)
 
 
 def check_seen_addresses(spec: Spec, source: str, result: Connectivity) -> Iterator[Finding]:
@@ -137,8 +153,9 @@ def check_mtu_black_holes(spec: Spec, results: Mapping[str, Connectivity]) -> It
         # On a lossy path, large packets may have been lost by chance, so that is only a warning. With a tunnel, it is
         # enough that the tunnel's smaller packets pass.
         is_harmful = not spec.wireguard or max_packet_bytes < TUNNEL_PACKET_BYTES
-        is_certain = is_harmful and any(not route.lost for _, route in host_holes)
-        yield (refusal if is_certain else warning)(Check.MTU, host, problem, remedy)
+        is_certain = any(not route.lost for _, route in host_holes)
+        make_finding = refusal if is_harmful and is_certain else warning
+        yield make_finding(Check.MTU, host, problem, remedy)
 
 
 def check_packet_loss(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
@@ -158,7 +175,7 @@ def check_latency(spec: Spec, results: Mapping[str, Connectivity]) -> Iterator[F
         round_trip_s = min(route.round_trip_s for route in routes)
         problem = f"a round trip between {' and '.join(pair)} takes {round_trip_s * 1000:.0f} ms"
         if len({spec.host(name).site for name in pair}) > 1:
-            if round_trip_s > BETWEEN_SITES_WARN_S:
+            if round_trip_s > CROSS_SITE_ROUND_TRIP_WARN_S:
                 problem += ", so the standby site will lag"
                 yield warning(Check.DELAY, pair, problem, "choose sites that are closer together")
         elif round_trip_s > ROUND_TRIP_WARN_S:
@@ -199,19 +216,22 @@ def check_public_ports(
     """
     results_by_address = group_by_key(((target.host, target.address), (target, echo)) for target, echo in echoes)
     for (host, address), results in results_by_address.items():
-        others = {echo.host for _, echo in results} - {"", host}
+        wrong_hosts = {echo.host for _, echo in results} - {"", host}
         failed = [target for target, echo in results if echo.error]
-        if others:
-            problem = f"its address {address} leads to {min(others)}"
+        if wrong_hosts:
+            problem = f"its address {address} leads to {min(wrong_hosts)}"
             yield refusal(Check.ADDRESS, host, problem, "correct the addresses in the cluster file")
         elif len(failed) == len(results) and not identities[host].interface_with(address):
             problem = f"no interface has the address {address}, and this computer cannot reach the host at it"
             yield warning(
-                Check.ADDRESS, host, problem, f"correct the address, or allow {format_ports(failed)} {_FIREWALLS}"
+                Check.ADDRESS,
+                host,
+                problem,
+                f"correct the address, or allow {format_ports(failed)} {_IN_ALL_FIREWALLS}",
             )
         elif failed:
             problem = f"this computer cannot reach it on {format_ports(failed)}, so visitors may be blocked too"
-            yield warning(Check.REACH, host, problem, f"allow these ports {_FIREWALLS}")
+            yield warning(Check.REACH, host, problem, f"allow these ports {_IN_ALL_FIREWALLS}")
 
 
 def check_vip_filtering(
@@ -222,9 +242,9 @@ def check_vip_filtering(
     ``results`` is keyed by sending host. ``seen_sources`` has the source addresses that each listening host saw.
     """
     reached_targets = (target for result in results.values() for target, echo in result.echoes if not echo.error)
-    listening = sorted(
+    listening_hosts = sorted(
         {target.host for target in reached_targets if target.protocol == "udp" and target.host in seen_sources}
     )
-    if listening and not any(vip in seen_sources[host] for host in listening):
+    if listening_hosts and not any(vip in seen_sources[host] for host in listening_hosts):
         problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
         yield refusal(Check.VIP, tuple(results), problem, f"let each edge host send from it; or {NO_ARP_REMEDY}")

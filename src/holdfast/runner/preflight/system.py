@@ -1,4 +1,4 @@
-"""Check that a server can run Holdfast's requests at all.
+"""Check that a server meets the basic requirements for running Holdfast's Python code.
 
 The check is a shell script, because the server's Python may be too old or missing.
 """
@@ -55,7 +55,11 @@ async def fetch_system_info(wire: Wire) -> SystemInfo:
 
 
 async def explain_failure(host: str, wire: Wire, debian: Debian) -> None:
-    """After a failed request, raise WireError with a clear explanation if the server cannot run any request."""
+    """Look for the cause of a failed request to a server.
+
+    Raises WireError with an explanation if the server lacks a basic requirement. Otherwise it returns, and the caller
+    reports the original error.
+    """
     try:
         system_info = await fetch_system_info(wire)
     except WireError:
@@ -71,6 +75,7 @@ def check_usable(host: str, system_info: SystemInfo, debian: Debian) -> Finding 
     output, values = system_info.output, system_info.values
     if output.timed_out:
         return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast check servers again")
+    # The script prints "now" first. If that key is missing, the script did not run at all.
     if "now" not in values:
         message = (output.stderr or output.stdout).strip()[-200:]
         remedy = "log in as root, or install sudo and let the user in `ssh.user` run all commands with NOPASSWD"
@@ -100,4 +105,5 @@ def check_clock(host: str, system_info: SystemInfo) -> Iterator[Finding]:
     if (offset_s := max(ahead_s, behind_s)) > CLOCK_WARN_S:
         problem = f"its clock is {offset_s:.0f} s {'ahead of' if ahead_s > 0 else 'behind'} this computer's"
         remedy = "correct whichever clock is wrong: timedatectl set-ntp true, or date --set"
-        yield (refusal if offset_s > CLOCK_MAX_S else warning)(Check.CLOCK, host, problem, remedy)
+        make_finding = refusal if offset_s > CLOCK_MAX_S else warning
+        yield make_finding(Check.CLOCK, host, problem, remedy)
