@@ -23,12 +23,12 @@ from holdfast.runner.fleet import expected_backups
 from holdfast.runner.plan import Plan
 from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import RunRecord, Subject
-from holdfast.views.go_live import ITEMS, MAX_AGE, ChecklistFacts, evaluate_checklist
+from holdfast.views.go_live import ITEMS, MAX_TEST_AGE, ChecklistFacts, evaluate_checklist
 from tests.support.alerts import design
 from tests.support.cli import Desk, a_shop
 
 NOW = datetime(2027, 1, 2, tzinfo=UTC)
-OLD = NOW - MAX_AGE
+OLD = NOW - MAX_TEST_AGE
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 42
 TEXT = """\
 name: shop

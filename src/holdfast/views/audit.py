@@ -13,7 +13,8 @@ from holdfast.views.symbols import SEVERITY_SYMBOLS, StyledSymbol
 from holdfast.views.text import capitalize_first, clean, counted, format_list
 
 CLEAN_SYMBOL, UNKNOWN_SYMBOL = StyledSymbol("●", "bold green"), StyledSymbol("?", "magenta")
-# The HTML page reuses the symbols and colours of the drill report.
+# The HTML page reuses the style sheet of the drill report, so each severity is mapped to the drill verdict that has
+# the right symbol and colour.
 _SEVERITY_VERDICTS = {
     "critical": Verdict.BROKEN,
     "high": Verdict.BROKEN,
@@ -66,7 +67,7 @@ def audit_lines(audit: Audit) -> Iterator[Line]:
 
 def format_minute(timestamp: str) -> str:
     """Format an ISO timestamp as date, hour and minute."""
-    return clean(timestamp)[:16].replace("T", " ")
+    return clean(timestamp)[: len("YYYY-MM-DDTHH:MM")].replace("T", " ")
 
 
 def audit_markdown(audit: Audit) -> str:

@@ -13,7 +13,7 @@ from holdfast.model.progress import format_decimal_size
 from holdfast.views.page import BLANK, Line, as_page, columns, make_line
 from holdfast.views.text import clean
 
-_TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
+_COLUMN_TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
 _VERDICT_MESSAGES = {
     Verdict.DELETABLE: "a thief with the keys of {} can delete these backups",
     Verdict.LOCKED: "a thief with the keys of {} cannot delete new files",
@@ -31,11 +31,13 @@ def backups_lines(repositories: Sequence[BackupListing], canaries: Sequence[Cana
     if not repositories:
         yield make_line(("✖ there are no backups", "bold red"), ": add `backup: {}` under `layers`")
         return
-    for database, repos in group_by_key((repo.database, repo) for repo in repositories).items():
-        if database != repositories[0].database:
+    repos_by_database = group_by_key((repo.database, repo) for repo in repositories)
+    for index, (database, repos) in enumerate(repos_by_database.items()):
+        if index > 0:
             yield BLANK
         yield make_line((database, "bold"))
-        yield from columns([[Text(title, "dim") for title in _TITLES], *map(_repository_row, repos)], indent=2)
+        heading = [Text(title, "dim") for title in _COLUMN_TITLES]
+        yield from columns([heading, *map(_repository_row, repos)], indent=2)
         for repo in repos:
             for problem in _list_problems(repo):
                 yield make_line((f"✖ {repo.location}: {problem}", "red"), indent=2, hang=2)

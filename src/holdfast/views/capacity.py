@@ -31,7 +31,10 @@ def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float
 
 @as_page
 def tally_lines(tally: Tally, workload: str, limit_s: float) -> Iterator[Line]:
-    """Render the failures and latencies of a fixed-rate test. The other arguments are as in `capacity_lines`."""
+    """Render the failures and latencies of a test that sent requests at a fixed rate.
+
+    ``tally`` holds the test's counts, ``workload`` describes the requests, and ``limit_s`` is the latency limit.
+    """
     yield make_line((f"{tally.failed_count:,} of {tally.request_count:,} requests failed", "bold"), f" ({workload})")
     for reason, count in tally.reasons.items():
         yield make_line(f"{count:,}: {reason}", indent=4, hang=2)

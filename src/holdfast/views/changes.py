@@ -20,7 +20,7 @@ from holdfast.views.text import clean, counted, format_list
 
 # If a new member has more additions than this, they are counted instead of listed.
 _MAX_LISTED_ADDITIONS = 2
-# A folded diff shows at most this many changed lines.
+# A diff that is *folded* (shortened) shows at most this many changed lines.
 _MAX_DIFF_LINES = 20
 _FOLD_NOTICE = "Folded: holdfast plan --diff shows all changes inside files, and --verbose also every part."
 _RESTART_NOTICE = (
@@ -33,8 +33,10 @@ _PART_KINDS = ("program", "package", "user", "directory", "archive", "file", "li
 def plan_lines(plan: Plan, diffs: bool | None, verbose: bool = False) -> Iterator[Line]:
     """Render a plan.
 
-    ``diffs`` shows all changes inside files (True), none (False), or folds them (None). ``verbose`` folds nothing.
+    File diffs are shown in full if ``diffs`` is True, hidden if it is False, and shortened if it is None. With
+    ``verbose``, no diff is shortened, and every change is listed instead of being counted or grouped.
     """
+    # A takeover permanently stops a service that Holdfast does not manage, so these are shown first.
     for takeover in plan.takeovers:
         host_label = (f"✖ {takeover.member.host}", EFFECT_STYLES[Effect.TAKEOVER])
         yield make_line(host_label, f": {clean(takeover.description)}", hang=2)
@@ -94,9 +96,10 @@ def removal_lines(design: Design, without: frozenset[str]) -> Iterator[Line]:
 
 
 def _fold_diff(change: Change, plan: Plan) -> str:
-    """Shorten a diff to its first changed lines. Drift is never shortened, because the apply destroys that edit.
+    """Return the first changed lines of a change's diff.
 
-    Nothing is left if only comments change, or on a new host, where whole files are replaced.
+    The diff of a file that was edited by hand (drift) is returned in full, because the apply destroys that edit.
+    Returns "" if only comments change, or on a new host, where whole files are replaced.
     """
     if change.drift:
         return change.diff
@@ -112,12 +115,14 @@ def _fold_diff(change: Change, plan: Plan) -> str:
 def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
     """Return the changes to count instead of listing them. All ``changes`` belong to one member.
 
-    On a new host, these are the additions, steps and units. On other hosts, changes are counted only if the member
-    itself is new.
+    On a new host, these are the additions, and the changes of setup steps and systemd units. On other hosts, changes
+    are counted only if the member itself is new.
     """
     if on_new_host:
-        kept = (change for change in changes if change.action != "-")
-        return [change for change in kept if change.action == "+" or change.key.startswith(("step:", "unit:"))]
+        non_removals = (change for change in changes if change.action != "-")
+        return [
+            change for change in non_removals if change.action == "+" or change.key.startswith(("step:", "unit:"))
+        ]
     is_new_member = len(changes) > _MAX_LISTED_ADDITIONS and all(
         change.action == "+" and not change.drift for change in changes
     )
@@ -135,6 +140,7 @@ def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], verbo
         if summarized_changes:
             summarized_by_member[member] = summarized_changes
         listed_changes += [change for change in changes if change not in summarized_changes]
+    # With the host name blanked, the same change on several hosts compares equal and falls into one group.
     members_by_change = group_by_key(
         (change if verbose else replace(change, member=Member(change.member.component, "")), change.member)
         for change in listed_changes

@@ -21,7 +21,7 @@ _SYMBOLS = {
 
 @as_page
 def checklist_lines(outcomes: Checklist) -> Iterator[Line]:
-    """Render each item with its result, and with its remedy if it is not done. The last line counts the results."""
+    """Render each item with its result, and unfinished items with their remedy. The last line counts the results."""
     for item, outcome in outcomes:
         remedy = item.remedy if outcome.result in (Result.OPEN, Result.MANUAL) else ""
         finding = Finding(item.goal, item.name, remedy, evidence=outcome.reason)

@@ -41,7 +41,8 @@ def _section_lines(title: str, events: Sequence[Event], note: str = "") -> Itera
     yield make_line((title, "bold"))
     for event in events:
         description = clean(event.description) + (f" ({event.count} times)" if event.count > 1 else "")
-        yield make_line((f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), description, hang=12)
+        time_text = f"  {event.at.astimezone():%H:%M:%S}  "
+        yield make_line((time_text, "dim"), description, hang=len(time_text))
     if note:
         yield make_line((note, "dim"), indent=2)
     yield BLANK

@@ -1,4 +1,7 @@
-"""The diagnosis of the present on one screen: symptoms, the most likely cause, other leads, and the figures."""
+"""Render the diagnosis of a current problem on one screen: symptoms, the likely cause, other leads and measurements.
+
+A *lead* is a finding that may explain the problem.
+"""
 
 from collections.abc import Iterator, Sequence
 from textwrap import shorten
@@ -16,18 +19,23 @@ from holdfast.views.text import clean, counted, format_list, unique
 from holdfast.views.traffic import format_age, traffic_lines
 
 WIDTH = 120
-# The titles of the sections after the cause, the kinds of their leads, and how many they show.
+# The widths that are reserved for a line's indentation, and for the column of component names.
+_INDENT_WIDTH, _NAME_COLUMN_WIDTH = 6, 14
+# The sections below the cause. Each has a title, the kinds of leads that it lists, and a maximum number of leads.
 _SECTIONS = (
     ("Other findings", ("member", "measurement", "surge"), 5),
     ("New or more frequent in the logs", ("log",), 4),
     ("Changes", ("change",), 2),
 )
 MAX_WARNINGS, MAX_LIMITS = 2, 5
+_MAX_EVIDENCE_ITEMS = 3
+# This many leads at the top of a section are shown in more detail than the others.
+_DETAILED_LEADS = 2
 
 
 @as_page
 def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
-    """Render the diagnosis. Everything that servers have said is cleaned of control characters, and shortened."""
+    """Render the diagnosis. Text that came from servers is stripped of control characters, and shortened."""
     status = examination.status
     has_trouble = any(application.shared_troubles for application in status.traffic)
     yield headline(status)
@@ -50,34 +58,38 @@ def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Li
         yield from _section_lines(title, leads, limit, examination.now_s)
     warnings = unique(clean(text) for _, reading in status.members for text in reading.warnings.values())
     for warning in warnings[:MAX_WARNINGS]:
-        yield make_line(("! ", "yellow"), _fit(warning), hang=2)
+        yield make_line(("! ", "yellow"), _truncate(warning), hang=2)
     if hidden_count := len(warnings[MAX_WARNINGS:]):
         yield make_line(("! ", "yellow"), f"{counted(hidden_count, 'more warning')}: holdfast status")
     if examination.gaps:
-        yield make_line(("Not measured: ", "bold"), _fit(format_list(examination.gaps, limit=3)), hang=2)
-    yield from _figure_lines(examination, verdict)
+        yield make_line(("Not measured: ", "bold"), _truncate(format_list(examination.gaps, limit=3)), hang=2)
+    yield from _measurement_lines(examination, verdict)
     limits = list_limits((member.host, reading.facts) for member, reading in status.members)
-    # During trouble the screen has no space for this list. Limits that are near are among the warnings.
+    # List the resource limits that are closest to being reached. While requests are failing or slow, the screen has
+    # no space for this list; a limit that is almost reached still appears as a warning.
     if limits and not has_trouble:
         yield make_line(("Nearest limits", "bold"))
         yield from (make_line(clean(limit.describe()), indent=2) for limit in limits[:MAX_LIMITS])
 
 
 def _cause_lines(cause: Lead, has_trouble: bool, now_s: float) -> Iterator[Line]:
+    # A lead is weak if it ranks below the finding that a service is unhealthy.
+    is_evidence_weak = cause.weight < SICK_SERVICE
     if not has_trouble:
         title, note = "Main problem", ""
     elif cause.kind == "change":
         title, note = "Possible cause", " (a change; that it is to blame is not proven)"
     elif cause.kind == "log":
         title, note = "Best lead", " (a log line that is new or more frequent; it may be the cause or an effect)"
-    elif cause.weight < SICK_SERVICE:
+    elif is_evidence_weak:
         title, note = "Possible cause", " (the evidence is weak: this was measured, but it may be an effect)"
     else:
         title, note = "Most likely cause", ""
     yield make_line((title, "bold"), (note, "dim"))
-    yield make_line(_fit(_describe(cause, now_s), lines=3), indent=2, hang=2)
-    for evidence in cause.evidence[:3] if cause.kind != "log" else ():
-        yield make_line(_fit(evidence, lines=2), indent=4, hang=2)
+    yield make_line(_truncate(_describe_lead(cause, now_s), lines=3), indent=2, hang=2)
+    if cause.kind != "log":
+        for evidence in cause.evidence[:_MAX_EVIDENCE_ITEMS]:
+            yield make_line(_truncate(evidence, lines=2), indent=4, hang=2)
     if cause.next_command:
         yield remedy_line(cause.next_command)
 
@@ -88,22 +100,26 @@ def _section_lines(title: str, leads: Sequence[Lead], limit: int, now_s: float) 
     hidden_count = len(leads[limit:])
     yield make_line((title, "bold"), (f" ({hidden_count} more with -o json)" if hidden_count else "", "dim"))
     for index, lead in enumerate(leads[:limit]):
-        has_evidence = lead.kind == "measurement" and lead.evidence and index < 2
-        text = _describe(lead, now_s) + (f"; {lead.evidence[0]}" if has_evidence else "")
-        yield make_line(_fit(text, lines=2 if index < 2 else 1), indent=2, hang=2)
+        is_detailed = index < _DETAILED_LEADS
+        text = _describe_lead(lead, now_s)
+        if is_detailed and lead.kind == "measurement" and lead.evidence:
+            text += f"; {lead.evidence[0]}"
+        yield make_line(_truncate(text, lines=2 if is_detailed else 1), indent=2, hang=2)
 
 
-def _describe(lead: Lead, now_s: float) -> str:
+def _describe_lead(lead: Lead, now_s: float) -> str:
     hosts = format_list(sorted(lead.hosts), limit=4)
     if lead.kind == "log":
         return f"{format_age(now_s, lead.age_s or 0)} {lead.evidence[0]} on {hosts}: {lead.summary}"
     if lead.kind == "change":
         return f"{format_age(now_s, lead.age_s or 0)} on {hosts}: {lead.summary}"
-    return lead.summary + (f" (similar on {format_list(lead.hosts[1:], limit=4)})" if lead.hosts[1:] else "")
+    # The summary is about the first host only.
+    other_hosts = lead.hosts[1:]
+    return lead.summary + (f" (similar on {format_list(other_hosts, limit=4)})" if other_hosts else "")
 
 
-def _figure_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
-    """Yield a line of figures for each component on the path of the affected requests, in the order of that path."""
+def _measurement_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
+    """Yield a line of measurements for each component that the affected requests pass through, in that order."""
     figures = group_by_key(
         ((inspection.stage, member.component), f"{member.host}: {', '.join(observation.figures)}")
         for member, inspection, observation in examination.observations
@@ -111,13 +127,14 @@ def _figure_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
     )
     if figures:
         yield make_line(("Along the path of a request", "bold"))
-    rows = (
-        (Text(component), Text(shorten(clean("; ".join(texts)), WIDTH - 14, placeholder=" …"), "dim"))
-        for (_, component), texts in sorted(figures.items())
-    )
+    rows = []
+    for (_stage, component), texts in sorted(figures.items()):
+        summary = shorten(clean("; ".join(texts)), WIDTH - _NAME_COLUMN_WIDTH, placeholder=" …")
+        rows.append((Text(component), Text(summary, "dim")))
     yield from columns(rows, indent=2)
 
 
-def _fit(text: str, lines: int = 1) -> str:
-    cleaned, max_length = clean(text), lines * (WIDTH - 6)
+def _truncate(text: str, lines: int = 1) -> str:
+    """Remove control characters from a text, and truncate it to about ``lines`` lines of the screen."""
+    cleaned, max_length = clean(text), lines * (WIDTH - _INDENT_WIDTH)
     return cleaned if len(cleaned) <= max_length else f"{cleaned[: max_length - 1]}…"

@@ -36,7 +36,10 @@ def failure_lines(single_costs: Sequence[Cost], double_costs: Sequence[Cost], re
 
 
 def additional_costs(single_costs: Iterable[Cost], double_costs: Iterable[Cost]) -> Iterator[Cost]:
-    """For each pair of failures, yield the lasting outages that neither of the two failures causes alone."""
+    """For each pair of failures, yield the outages that neither of the two failures causes alone.
+
+    Only outages that last until somebody repairs the failure are considered.
+    """
     lasting_by_failure = {cost.failure.name: _select_lasting_outages(cost) for cost in single_costs}
     for cost in double_costs:
         caused_alone = {name for part in cost.failure.parts for name in lasting_by_failure[part]}

@@ -21,7 +21,7 @@ from holdfast.views.description.subject import RunRecord, Subject
 from holdfast.views.text import counted, format_list, unique
 
 # Tests older than this no longer count as evidence.
-MAX_AGE = timedelta(days=30)
+MAX_TEST_AGE = timedelta(days=30)
 
 
 class Result(StrEnum):
@@ -78,9 +78,10 @@ class Item:
 
 def _make_outcome(problems: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
     """Return OPEN if there are problems, else UNKNOWN if there are ``doubts`` (unanswered checks), else OK."""
-    for result, reasons in ((Result.OPEN, unique(problems)), (Result.UNKNOWN, unique(doubts))):
-        if reasons:
-            return Outcome(result, "; ".join(reasons))
+    if problem_texts := unique(problems):
+        return Outcome(Result.OPEN, "; ".join(problem_texts))
+    if doubt_texts := unique(doubts):
+        return Outcome(Result.UNKNOWN, "; ".join(doubt_texts))
     return Outcome(Result.OK)
 
 
@@ -141,7 +142,9 @@ def _check_off_site(facts: ChecklistFacts, find_problem: Callable[[BackupListing
     """
     if not facts.subject.offsite_locations:
         return _NO_STORAGE
-    problems, doubts, expected_names = list[str](), list[str](), facts.expected_backups()
+    expected_names = facts.expected_backups()
+    problems: list[str] = []
+    doubts: list[str] = []
     if not expected_names:
         return Outcome(Result.OPEN, "nothing is backed up: there is no database, and no folder under `files`")
     for storage in facts.subject.offsite_locations:
@@ -165,8 +168,8 @@ def _check_backup(facts: ChecklistFacts) -> Outcome:
 
 def _check_restore(facts: ChecklistFacts) -> Outcome:
     def find_problem(repo: BackupListing) -> str:
-        is_tested = repo.tested_at and facts.now - repo.tested_at < MAX_AGE
-        return repo.problem if is_tested else f"no restore test has passed within {MAX_AGE.days} days"
+        is_tested = repo.tested_at and facts.now - repo.tested_at < MAX_TEST_AGE
+        return repo.problem if is_tested else f"no restore test has passed within {MAX_TEST_AGE.days} days"
 
     return _check_off_site(facts, find_problem)
 
@@ -185,7 +188,9 @@ def _check_ransomware(facts: ChecklistFacts) -> Outcome:
 
 def _recent_records(facts: ChecklistFacts) -> list[RunRecord]:
     return [
-        record for record in facts.subject.records if facts.now - datetime.fromisoformat(record.run.begun) < MAX_AGE
+        record
+        for record in facts.subject.records
+        if facts.now - datetime.fromisoformat(record.run.begun) < MAX_TEST_AGE
     ]
 
 
@@ -196,13 +201,14 @@ def _check_last_run(
     last_record = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
     command_name = respell_command(command)
     if last_record is None:
-        return Outcome(Result.OPEN, f"holdfast {command_name} has not run within {MAX_AGE.days} days")
+        return Outcome(Result.OPEN, f"holdfast {command_name} has not run within {MAX_TEST_AGE.days} days")
     if last_record.run.result != "done":
         return Outcome(
             Result.OPEN, f"holdfast {command_name} did not pass: see holdfast show history {last_record.run.id}"
         )
-    # Comparing design digests is not enough. A run records the digest of the cluster file, even if that file was
-    # applied only later. Besides, the digest does not cover passwords or webhooks.
+    # Look for a later apply, besides comparing the design's digest. Equal digests do not prove that the servers are
+    # unchanged: the run may have used a cluster file that was not applied yet, and the digest does not cover
+    # passwords or webhooks.
     applied_since = any(
         record.run.verb == "apply" and record.run.begun > last_record.run.begun for record in _recent_records(facts)
     )
@@ -244,7 +250,7 @@ def _check_drills(facts: ChecklistFacts) -> Outcome:
         for drill in record.results.get("drills", ())
     }
     if not last_verdicts:
-        return Outcome(Result.OPEN, f"no drill has run on these servers within {MAX_AGE.days} days")
+        return Outcome(Result.OPEN, f"no drill has run on these servers within {MAX_TEST_AGE.days} days")
     return _make_outcome(
         (f"{name} failed" for name, verdict in last_verdicts.items() if verdict == Verdict.BROKEN),
         (f"{name} was inconclusive" for name, verdict in last_verdicts.items() if verdict != Verdict.KEPT),

@@ -1,4 +1,7 @@
-"""The check of an old server, and the steps after it, as lines of text."""
+"""Describe a live import, which copies a running site from its old server into the cluster.
+
+The output has two parts: the result of checking the old server, and the operator's next steps.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -12,7 +15,7 @@ from holdfast.views.text import clean, counted
 def check_lines(
     live_import: LiveImport, server: ServerFacts, database: Examination | None, warnings: Iterable[Trap]
 ) -> Iterator[str]:
-    """Yield what the check has found, and every change that the old server needs."""
+    """Yield the data found on the old server, the changes that the import will make there, and any warnings."""
     yield f"Old server {live_import.address}, with the host key {live_import.host_key}"
     if database:
         yield clean(f"database {database.database}: {database.summary}, {format_decimal_size(database.size_bytes)}")
@@ -25,20 +28,21 @@ def check_lines(
     yield "\nChanges on the old server, which holdfast app import --abort undoes:"
     yield f"  + a key in the authorized_keys of {live_import.ssh_user}, which makes the cluster's hosts root there"
     yield f"  + a program in {live_import.old_folder}, and a systemd unit that reopens the site if a cutover fails"
-    for change in database.changes if database else ():
+    database_changes = database.changes if database else ()
+    for change in database_changes:
         yield f"  + {clean(change.description)}" + (f" ({clean(change.interruption)})" if change.interruption else "")
     if lines := list(trap_lines(warnings)):
         yield from ("\nWarnings:", *(f"  {line}" for line in lines))
 
 
 def trap_lines(traps: Iterable[Trap]) -> Iterator[str]:
-    """Yield each trap, with its remedy on a line of its own."""
+    """Yield each trap (a property of the old site that endangers the import), with its remedy on the next line."""
     for trap in traps:
         yield from (clean(trap.problem), f"  → {clean(trap.remedy)}")
 
 
 def next_step_lines(live_import: LiveImport, spec: Spec) -> Iterator[str]:
-    """Yield what the operator does while the cluster follows."""
+    """Yield the steps that the operator takes while the cluster replicates the old server's data."""
     option = f" --app {live_import.application}" if len(spec.of_kind("app")) > 1 else ""
     yield f"{live_import.application} follows {live_import.address}, also while this computer is off. Next:"
     yield "  1. holdfast status shows the progress of the copy, and then its lag"

@@ -4,7 +4,8 @@ from holdfast.model.logs import LEVELS, LogLine
 from holdfast.views.page import Line, make_line
 from holdfast.views.text import clean
 
-ERROR, WARNING = LEVELS.index("error"), LEVELS.index("warning")
+# As in syslog, a lower level is more severe.
+ERROR_LEVEL, WARNING_LEVEL = LEVELS.index("error"), LEVELS.index("warning")
 
 
 def log_line(line: LogLine) -> Line:
@@ -12,8 +13,8 @@ def log_line(line: LogLine) -> Line:
     unit = clean(line.unit.removesuffix(".service"))
     prefix = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
     colour = ""
-    if line.level <= ERROR:
+    if line.level <= ERROR_LEVEL:
         colour = "red"
-    elif line.level == WARNING:
+    elif line.level == WARNING_LEVEL:
         colour = "yellow"
     return make_line((prefix, "dim"), (clean(line.text), colour), hang=2)

@@ -9,20 +9,20 @@ from holdfast.model.mail_queue import MailState, QueuedMail
 from holdfast.views.page import Line, as_page, make_line, remedy_line
 from holdfast.views.text import clean, format_list
 
-COLOURS = {MailState.WAITING: "yellow", MailState.REFUSED: "red", MailState.HELD: "red", MailState.CAUGHT: ""}
+STATE_COLOURS = {MailState.WAITING: "yellow", MailState.REFUSED: "red", MailState.HELD: "red", MailState.CAUGHT: ""}
 SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
 
 
 @as_page
 def mail_lines(queued: Sequence[tuple[str, QueuedMail]]) -> Iterator[Line]:
-    """Render each queued mail with its host and the reason it has not been delivered."""
+    """Render each (host, mail) pair in ``queued``, with the reason why the mail has not been delivered."""
     if not queued:
         yield make_line("no mail is queued on the hosts that answered")
     for host, mail in queued:
         accepted_at = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
         heading = f"{clean(mail.id)}  {accepted_at}  {clean(mail.application)}@{host}  "
-        yield make_line(heading, (mail.state, COLOURS[mail.state]))
-        yield make_line(clean(f"to {format_list(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
+        yield make_line(heading, (mail.state, STATE_COLOURS[mail.state]))
+        yield make_line(clean(f"to {format_list(mail.to, limit=3)}: {mail.subject}"), indent=2, hang=2)
         if mail.reason:
             yield remedy_line(mail.reason, "dim")
 

@@ -46,8 +46,8 @@ def wrap_line(line: Line, console: Console, width: int) -> Iterable[Text]:
         yield line.text
         return
     hang = min(line.hang, max(width - _MIN_TEXT_WIDTH, 0))
-    # The head is the text in the first ``hang`` columns. It may have fewer than ``hang`` characters, because some
-    # characters are two columns wide.
+    # Split off the text in the first ``hang`` columns (the head), and wrap only the rest. The head may have fewer
+    # than ``hang`` characters, because some characters are two columns wide.
     split_index = next(end for end in range(hang, -1, -1) if cell_len(line.text.plain[:end]) <= hang)
     head, rest = line.text.divide([split_index])
     for index, piece in enumerate(rest.wrap(console, width - hang)):
@@ -56,8 +56,11 @@ def wrap_line(line: Line, console: Console, width: int) -> Iterable[Text]:
 
 
 def make_line(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int = 0) -> Line:
-    """Assemble a line from parts; a tuple is text with its style. ``hang`` is relative to ``indent``."""
-    return Line(Text.assemble(" " * indent, *parts), indent + hang)
+    """Assemble a line from parts, where a tuple is (text, style).
+
+    The line is indented by ``indent`` columns. If it wraps, its continuation lines are indented by ``hang`` more.
+    """
+    return Line(Text.assemble(" " * indent, *parts), hang=indent + hang)
 
 
 BLANK = Line(Text())

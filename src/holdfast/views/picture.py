@@ -14,7 +14,7 @@ from holdfast.views.text import unique
 class Link:
     """The dependency of a client member on a server member for one kind of service, such as ``sql``.
 
-    A link combines all bindings of the design that have this client, server and kind.
+    The design calls a single dependency a *binding*. A link combines all bindings with this client, server and kind.
 
     - ``same_host``: the client accepts only a server on its own host.
     - ``connects``: the client opens connections. If not, it only needs to know the server's settings, such as its
@@ -44,7 +44,8 @@ def collect_links(design: Design) -> tuple[Link, ...]:
     for (client, server, kind), bindings in groups.items():
         ports = tuple(sorted({port for binding in bindings for port in binding.offer.ports}))
         connects = any(binding.need.connects for binding in bindings)
-        links.append(Link(client, server, kind, ports, bindings[0].need.scope == "here", connects))
+        same_host = bindings[0].need.scope == "here"
+        links.append(Link(client, server, kind, ports, same_host, connects))
     return tuple(links)
 
 
@@ -55,10 +56,13 @@ def system_components(design: Design) -> tuple[str, ...]:
 
 def row_components(design: Design) -> tuple[str, ...]:
     """Return the non-system components in row order: the edge first, and each client above its servers."""
+    # Maps each component to the components that use it.
     clients: dict[str, set[str]] = {name: set() for name in design.components if not design.components[name].system}
     for client, server in _dependency_pairs(design):
-        if client in clients and server in clients and not _is_above(clients, server, client):
-            clients[server].add(client)
+        if client in clients and server in clients:
+            would_form_cycle = _is_client_of(clients, server, client)
+            if not would_form_cycle:
+                clients[server].add(client)
     return tuple(name for group in topological_groups(clients) for name in group)
 
 
@@ -71,12 +75,12 @@ def _dependency_pairs(design: Design) -> tuple[tuple[str, str], ...]:
         design.bindings, key=lambda binding: (not binding.need.starts_first, binding.client, binding.server)
     )
     pairs = unique((binding.client.component, binding.server.component) for binding in bindings)
-    return tuple(pair for pair in pairs if pair[0] != pair[1])
+    return tuple((client, server) for client, server in pairs if client != server)
 
 
-def _is_above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
-    """Return whether ``upper`` is a direct or indirect client of ``lower``."""
-    return any(client == upper or _is_above(clients, upper, client) for client in clients[lower])
+def _is_client_of(clients: Mapping[str, set[str]], component: str, server: str) -> bool:
+    """Return whether ``component`` is a direct or indirect client of ``server``."""
+    return any(client == component or _is_client_of(clients, component, client) for client in clients[server])
 
 
 def offered_ports(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:

@@ -14,6 +14,9 @@ _ATTACHMENT_MARGIN = 24
 _TRACK_GAP = 6
 # The height over which a curve turns into or out of its track.
 _BEND_HEIGHT = 30
+# Small vertical offsets that shape the two bends: below the client's box, above the server's box, and for the last
+# control point.
+_START_OFFSET, _END_OFFSET, _CONTROL_OFFSET = 8, 6, 4
 
 
 class AttachmentPoints:
@@ -68,14 +71,15 @@ def curve_path(points: AttachmentPoints, link: Link) -> str:
     if not _has_obstacles(points.layout, link):
         bend = (y2 - y1) / 2
         return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
-    # The server's box has a gutter on each side. The curve descends at x, in the gutter that faces the client.
+    # The server's box has a gutter on each side. The curve descends in the gutter that faces the client.
     client_box, server_box = points.layout.boxes[link.client], points.layout.boxes[link.server]
     track = points.clients_of(link.server.component).index(link.client.component) % 2
     offset = GUTTER / 2 - _TRACK_GAP / 2 + _TRACK_GAP * track
-    x = server_box.x - offset if client_box.x < server_box.x else server_box.right + offset
-    track_top, track_bottom = y1 + _BEND_HEIGHT + 8, y2 - _BEND_HEIGHT
-    descent = f"C{x1:g} {y1 + _BEND_HEIGHT:g} {x:g} {y1 + 8:g} {x:g} {track_top:g}V{track_bottom:g}"
-    return f"M{x1:g} {y1:g}{descent}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND_HEIGHT + 4:g} {x2:g} {y2:g}"
+    track_x = server_box.x - offset if client_box.x < server_box.x else server_box.right + offset
+    track_top, track_bottom = y1 + _BEND_HEIGHT + _START_OFFSET, y2 - _BEND_HEIGHT
+    into_track = f"C{x1:g} {y1 + _BEND_HEIGHT:g} {track_x:g} {y1 + _START_OFFSET:g} {track_x:g} {track_top:g}"
+    out_of_track = f"C{track_x:g} {y2 - _END_OFFSET:g} {x2:g} {track_bottom + _CONTROL_OFFSET:g} {x2:g} {y2:g}"
+    return f"M{x1:g} {y1:g}{into_track}V{track_bottom:g}{out_of_track}"
 
 
 def _has_obstacles(layout: PictureLayout, link: Link) -> bool:

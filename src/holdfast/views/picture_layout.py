@@ -88,9 +88,8 @@ def lay_out(design: Design) -> PictureLayout:
     last_row_bottom = first_row_y + (len(rows) - 1) * ROW_HEIGHT + BOX_HEIGHT
     chips_y = last_row_bottom + CHIPS_MARGIN_TOP
     chip_rows = wrap_into_rows(system_components(design), chip_width, CHIPS_WIDTH, CHIP_GAP)
-    card_height = (
-        chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + CHIPS_MARGIN_BOTTOM - (top + ZONE_HEADER_HEIGHT)
-    )
+    card_bottom = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + CHIPS_MARGIN_BOTTOM
+    card_height = card_bottom - (top + ZONE_HEADER_HEIGHT)
     zone_boxes, cards = _place_hosts(design, top, card_height)
     right_edge = max(zone.right for zone in zone_boxes.values())
     entry_x = (MARGIN + LABELS_WIDTH + right_edge - ENTRY_BOX_WIDTH) / 2
@@ -112,6 +111,7 @@ def lay_out(design: Design) -> PictureLayout:
 
 
 def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[str, Box], dict[str, Box]]:
+    """Return the frame of each zone and the card of each host, by name."""
     zone_boxes: dict[str, Box] = {}
     cards: dict[str, Box] = {}
     x = float(MARGIN + LABELS_WIDTH)
@@ -127,7 +127,7 @@ def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[s
 
 
 def chip_width(name: str) -> float:
-    """Return the width of the chip that displays ``name``: a fixed part for the state symbol, and 6 px per letter."""
+    """Return the width of the chip that displays ``name``: 25 px for the state symbol, and 6 px per letter."""
     return 25 + 6 * len(name)
 
 

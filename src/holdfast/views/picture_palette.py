@@ -10,6 +10,8 @@ from holdfast.model.probes import State
 class Theme:
     """The colours of a theme.
 
+    - ``page``, ``zone``, ``card``, ``box``: the backgrounds of the picture, a zone, a host and a member. The fields
+      that end in ``_edge`` are the colours of their borders.
     - ``on_colour``: the colour of text on a coloured background, such as a badge.
     - ``hues``: the colours that distinguish the rows.
     - ``states``: for each state, the colour of its symbol and the background colour of a box.

@@ -1,4 +1,4 @@
-"""Render the result of a preflight for the terminal."""
+"""Render the result of a preflight (the examination of new servers) for the terminal."""
 
 from collections.abc import Iterator
 
@@ -18,9 +18,9 @@ def preflight_lines(preflight: Preflight) -> Iterator[Line]:
         yield from finding_lines(obstacle, "refused" if obstacle.fails_preflight else "warning")
     if obstacles:
         yield BLANK
-    marker = (
-        SEVERITY_SYMBOLS[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATE_SYMBOLS[State.OK]
-    )
+        marker = SEVERITY_SYMBOLS[max(obstacle.severity for obstacle in obstacles)]
+    else:
+        marker = STATE_SYMBOLS[State.OK]
     yield make_line(marker, f" {summarize_preflight(preflight)}", hang=2)
 
 

@@ -45,6 +45,7 @@ class Progress:
             self.say(text)
 
     def _erase_sequence(self) -> str:
+        """Return the ANSI sequence that erases the live line, or "" if there is no such line."""
         return "\r\x1b[2K" if self._has_live_line else ""
 
     def _write(self, text: str) -> None:

@@ -31,7 +31,8 @@ def describe_recommendation(proposal: Proposal) -> Iterator[str]:
     if advice := _advise_against_cluster(proposal):
         yield advice
     if proposal.cluster and not proposal.refusals:
-        yield f"{'If you build anyway: a' if advice else 'A'} {proposal.cluster.name} meets your goals on paper."
+        lead_in = "If you build anyway: a" if advice else "A"
+        yield f"{lead_in} {proposal.cluster.name} meets your goals on paper."
     opening = "No plan fits these answers, because" if proposal.cluster else "Holdfast does not fit you, because"
     for refusal in proposal.refusals:
         yield f"{opening} {refusal.reason}."
@@ -42,19 +43,28 @@ def describe_recommendation(proposal: Proposal) -> Iterator[str]:
 def _advise_against_cluster(proposal: Proposal) -> str:
     """Return the advice not to build the planned cluster, or "".
 
-    Only stated goals count: one that Holdfast merely assumed must not sell a cluster to somebody who needs none.
+    Only the goals that the user has stated count. A goal that Holdfast merely assumed is no reason to recommend a
+    cluster over a cheaper alternative.
     """
     prices, answers = proposal.prices, proposal.answers
-    stay = "Do not build a cluster yet" if answers.origin is Origin.NEW else "Stay where you are"
-    has_goal = not answers.texts.keys().isdisjoint(("outage", "downtime", "servers", "existing"))
+    no_cluster = "Do not build a cluster yet" if answers.origin is Origin.NEW else "Stay where you are"
+    answered_keys = set(answers.texts)
+    has_goal = bool(answered_keys & {"outage", "downtime", "servers", "existing"})
     if proposal.cluster and not has_goal and all(app.database is EXTERNAL for app in answers.apps):
-        return f"{stay}: your database remains with its provider, so a cluster would protect little."
-    suitable = (other for other in proposal.alternatives if answers.texts.keys().isdisjoint(dict(other.missed_goals)))
-    rivals = (other for other in suitable if proposal.refusals or not other.by_holdfast or other == proposal.cluster)
-    cheapest = min(rivals, key=lambda alternative: alternative.monthly_with_wages(prices), default=None)
+        return f"{no_cluster}: your database remains with its provider, so a cluster would protect little."
+    candidates = []
+    for alternative in proposal.alternatives:
+        misses_stated_goal = any(key in answered_keys for key, _ in alternative.missed_goals)
+        # Holdfast's other setups are candidates only if the planned cluster was refused.
+        is_other_holdfast_setup = alternative.by_holdfast and alternative != proposal.cluster
+        if not misses_stated_goal and (proposal.refusals or not is_other_holdfast_setup):
+            candidates.append(alternative)
+    cheapest = min(candidates, key=lambda alternative: alternative.monthly_with_wages(prices), default=None)
     if cheapest is None or cheapest == proposal.cluster:
-        return f"{stay}, unless a goal can change." if proposal.cluster and proposal.cluster.missed_goals else ""
-    opening = f"Take a {cheapest.name} instead" if cheapest.by_holdfast else f"{stay}, or take {cheapest.name}"
+        return (
+            f"{no_cluster}, unless a goal can change." if proposal.cluster and proposal.cluster.missed_goals else ""
+        )
+    opening = f"Take a {cheapest.name} instead" if cheapest.by_holdfast else f"{no_cluster}, or take {cheapest.name}"
     caveat = f" However, {'; '.join(dict(cheapest.missed_goals).values())}." if cheapest.missed_goals else ""
     price = prices.format_price(cheapest.monthly_price)
     return f"{opening}: it meets the goals that you gave, for about {price} a month.{caveat}"
@@ -119,18 +129,21 @@ def list_alternatives(proposal: Proposal) -> Iterator[tuple[str, ...]]:
 
 
 def describe_answers(proposal: Proposal, is_brief: bool = False) -> Iterator[str]:
-    """Yield sentences that list the answers as understood, the assumed answers, and the unused parts of answers."""
+    """Yield sentences that list the answers as understood, the assumed answers, and the unused parts of answers.
+
+    With ``is_brief``, unused parts that are only filler words are left out.
+    """
     answers = proposal.answers
     if proposal.alternatives:
         stated = (f"{key}: {format_answer(answers, key)}" for key in answers.texts if key not in FREE_TEXT_KEYS)
         yield f"Understood: {'; '.join((str(answers), *stated))}."
         if assumed_answers := [f"{key}: {value}" for key, value in assumptions(answers)]:
             yield f"Assumed: {'; '.join(assumed_answers)}."
-    # In a brief list, a word or two beside an answer, such as "of photos", would hide the remarks that matter.
-    remarks = (
-        f'"{text}" ({key})'
-        for key, text in answers.unused_parts
-        if not is_brief or key in ("extras", "notes") or len(text.split()) > 2 or not text.replace(" ", "").isalpha()
-    )
+    remarks = (f'"{text}" ({key})' for key, text in answers.unused_parts if not (is_brief and _is_filler(key, text)))
     if unused_text := "; ".join(remarks):
         yield f"Not used: {unused_text}."
+
+
+def _is_filler(key: str, text: str) -> bool:
+    """Return whether the unused part of an answer is just a word or two, such as "of photos" in "5 GB of photos"."""
+    return key not in ("extras", "notes") and len(text.split()) <= 2 and text.replace(" ", "").isalpha()

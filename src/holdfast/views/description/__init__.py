@@ -1,1 +1,1 @@
-"""The design document of a cluster: whether it fits, its servers and price, and what each failure costs."""
+"""A cluster's design document: whether it meets the owner's goals, its servers and price, and its failure modes."""

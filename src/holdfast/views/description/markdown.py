@@ -11,6 +11,8 @@ from holdfast.views.proposal import describe_answers, describe_plan, describe_re
 from holdfast.views.report.markdown import bullets, escape_markdown, escape_prose, table, wrap_blocks
 from holdfast.views.text import capitalize_first, unique
 
+# The columns of the table of alternatives: name, monthly price without and with wages, outage when a server dies,
+# yearly downtime, and missed goals.
 ALTERNATIVE_COLUMNS = ("alternative", "a month", "with wages", "a server dies", "down a year", "misses")
 NEXT_STEPS = (
     "`holdfast check` names a remedy for each weakness.",
@@ -21,7 +23,10 @@ NEXT_STEPS = (
 
 
 def render_description(subject: Subject, day: str, picture: str = "") -> str:
-    """Return the document, dated ``day``. ``picture`` is the Markdown block that shows the topology, if any."""
+    """Return the design document of the cluster ``subject``, dated ``day``.
+
+    ``picture`` is the Markdown block that shows the topology, if any.
+    """
     findings = (*subject.findings, *site_weaknesses(subject.design.spec))
     weaknesses = unique(f"{capitalize_first(finding.message.rstrip('.'))}." for finding in findings)
     blocks = (

@@ -20,7 +20,10 @@ NIGHT_S = 6 * 3600.0
 
 
 def move_plan(design: Design, application: str, move: Move, answers: Answers | None) -> Iterator[str]:
-    """Yield the plan for one application, as blocks of Markdown."""
+    """Yield the plan for one application, as blocks of Markdown.
+
+    ``move`` has the sizes of the data to import, and ``answers`` the answers given to `holdfast init`, if any.
+    """
     transfers = _list_transfers(design, application, move)
     if answers and answers.storage is Storage.BUCKET and answers.uploads_gb:
         duration = format_rough_duration(Transfer(answers.uploads_gb * 1e9).import_s)
@@ -55,10 +58,12 @@ def _find_dumps(design: Design, application: str) -> Dumps | None:
 
 def _list_transfers(design: Design, application: str, move: Move) -> dict[str, Transfer]:
     dumps = _find_dumps(design, application)
-    database = {DATABASE: replace(move.dump, bytes_per_s=dumps.import_bytes_per_s)} if dumps else {}
-    return database | (
-        {UPLOADS: move.files} if ApplicationOptions.of(design.spec.layers[application]).kept_folders else {}
-    )
+    transfers = {}
+    if dumps:
+        transfers[DATABASE] = replace(move.dump, bytes_per_s=dumps.import_bytes_per_s)
+    if ApplicationOptions.of(design.spec.layers[application]).kept_folders:
+        transfers[UPLOADS] = move.files
+    return transfers
 
 
 def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
@@ -70,7 +75,8 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
             basis = f", according to the import of {transfer.rehearsal.day}" if transfer.rehearsal else ""
             yield f"Importing {name} ({size}) takes about {duration}{basis}."
     dump, uploads = transfers.get(DATABASE, Transfer()), transfers.get(UPLOADS, Transfer())
-    # Importing the uploads twice is worth the effort only if they take a large share of the outage.
+    # Advise importing the uploads in advance only if they make up a large share of the outage: they take longer than
+    # switching DNS (SWITCH_S), and longer than a quarter of the database import.
     if dump.import_s and uploads.import_s > max(SWITCH_S, dump.import_s / 4):
         yield (
             "Import the uploads beforehand: a second import sends only changes. The outage then shrinks to about "
@@ -81,10 +87,8 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
 
 
 def _move_steps(design: Design, application: str) -> Iterator[str]:
-    dumps, folders = (
-        _find_dumps(design, application),
-        ApplicationOptions.of(design.spec.layers[application]).kept_folders,
-    )
+    dumps = _find_dumps(design, application)
+    folders = ApplicationOptions.of(design.spec.layers[application]).kept_folders
     app_option = f" --app {application}" if len(design.spec.of_kind("app")) > 1 else ""
     # The dump comes last, because importing it opens a `closed_until_import` application to visitors.
     commands = [f"`holdfast app import --files FOLDER --into {folder}{app_option} --replace`" for folder in folders]

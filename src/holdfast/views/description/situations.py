@@ -1,4 +1,7 @@
-"""The failure table: what visitors notice, what is lost, and how the service recovers."""
+"""The design document's table of failures: what visitors notice, what is lost, and how the service recovers.
+
+The *cost* of a failure is the set of outages that it causes.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -34,11 +37,11 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
     design = subject.main_design
     server_costs = _server_costs(design)
     zone_costs = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
-    # Keep only the pairs in which each of the two failures is that of a single server.
+    # Keep only the pairs of two servers, and leave out the pairs that involve a whole zone.
     pair_costs = [cost_of(design, pair) for pair in double_failures(design) if pair.hosts == set(pair.parts)]
     for costs in _group_by_recovery(server_costs):
         names = join_names([cost.failure.name for cost in costs], "or")
-        covers_all_servers = len(costs) == len(server_costs) > 1
+        covers_all_servers = len(costs) == len(server_costs) and len(server_costs) > 1
         yield _make_situation("Any one server fails" if covers_all_servers else f"Server {names} fails", costs)
     for costs in _group_by_recovery(zone_costs):
         yield _make_situation(f"All of {join_names([cost.failure.name for cost in costs], 'or')} fails", costs)

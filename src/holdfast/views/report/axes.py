@@ -10,10 +10,13 @@ from holdfast.views.report.outcomes import format_offset
 from holdfast.views.svg_elements import group, path, rect, tag, text, xml
 
 WIDTH = 1000.0
+# The x coordinates of the two ends of the time axis.
 LEFT, RIGHT = 118.0, 984.0
 # This minimum width keeps an instantaneous fault, such as a kill, visible.
 _MIN_BOX_WIDTH = 2.0
 _MAX_TICKS = 12
+# The tolerance for floating-point rounding errors.
+_EPSILON = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +38,7 @@ class TimeScale:
     def ticks(self) -> Sequence[float]:
         """Return the times of the ticks: round numbers that divide the axis into at most twelve steps."""
         step = nice_step(self.length_s / _MAX_TICKS)
-        return [index * step for index in range(int(self.length_s / step + 1e-9) + 1)]
+        return [index * step for index in range(int(self.length_s / step + _EPSILON) + 1)]
 
 
 def nice_step(minimum: float) -> float:
@@ -43,7 +46,7 @@ def nice_step(minimum: float) -> float:
     if minimum <= 0:
         return 1.0
     magnitude = 10.0 ** math.floor(math.log10(minimum))
-    return next(factor * magnitude for factor in (1, 2, 5, 10) if factor * magnitude >= minimum * (1 - 1e-9))
+    return next(factor * magnitude for factor in (1, 2, 5, 10) if factor * magnitude >= minimum * (1 - _EPSILON))
 
 
 def time_axis(time_scale: TimeScale, top: float, bottom: float) -> str:
@@ -57,7 +60,7 @@ def fault_bands(drill: DrillRecord, time_scale: TimeScale, top: float, bottom: f
     """Return a background band for each fault."""
     bands = (
         group(
-            rect(time_scale.box(fault.from_s, fault.to_s, top, bottom - top), "band", 0),
+            rect(time_scale.box(fault.from_s, fault.to_s, top, bottom - top), "band", radius=0),
             title=f"{fault.title}, {format_offset(fault.from_s)} to {format_offset(fault.to_s)}",
         )
         for fault in drill.faults

@@ -17,11 +17,12 @@ _PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
 
 def html_document(title: str, body: str, style: str = "", script: str = "") -> str:
     """Return an HTML page without external resources. ``body`` is HTML; ``style`` extends the common CSS."""
+    script_element = f"<script>{script}</script>" if script else ""
     return (
         '<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         '<meta name="viewport" content="width=device-width,initial-scale=1">\n'
         f'<title>{xml(title)}</title>\n<link rel="icon" href="data:,">\n<style>{css()}{style}</style>\n</head>\n'
-        f"<body>\n<main>\n{body}</main>\n{f'<script>{script}</script>' if script else ''}</body>\n</html>\n"
+        f"<body>\n<main>\n{body}</main>\n{script_element}</body>\n</html>\n"
     )
 
 
@@ -34,7 +35,8 @@ def markdown_to_html(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | No
     for cell, content in pairwise(tokens):
         if cell.type == "td_open" and verdicts and (verdict := verdicts.get(content.content)):
             cell.attrSet("class", f"verdict {verdict.value}")
-            content.children = [Token("html_inline", "", 0, content=verdict_icon(verdict)), *(content.children or ())]
+            icon = Token("html_inline", tag="", nesting=0, content=verdict_icon(verdict))
+            content.children = [icon, *(content.children or ())]
     text: str = _PARSER.renderer.render(tokens, _PARSER.options, {})
     # On a phone, scroll a wide table instead of the whole page.
     return text.replace("<table>", '<div class="wide"><table>').replace("</table>", "</table></div>")

@@ -12,7 +12,7 @@ from holdfast.views.svg_elements import xml
 # The maximum number of points in all plots of a page together. That many points take about a megabyte, and a phone
 # can still open a page of that size.
 _MAX_PAGE_POINTS = 40_000
-# If a report has more drills than this, those that kept their promises are collapsed, except for the first drill.
+# If a report has more drills than this, the successful ones are collapsed. The first drill is always expanded.
 _MAX_EXPANDED_DRILLS = 3
 _VERDICT_BY_TEXT = {verdict.value: verdict for verdict in Verdict}
 # The colour samples in the timeline's legend: the CSS class and the label of each.
@@ -41,7 +41,7 @@ def render_html(proof: Proof) -> str:
 def _topology_section(proof: Proof) -> str:
     if not proof.topology_svg:
         return ""
-    # Embedded as an image, even an untrusted SVG cannot run scripts or fetch anything.
+    # The SVG is untrusted, so embed it as an image: an image cannot run scripts or fetch anything.
     data = b64encode(proof.topology_svg.encode(errors="replace")).decode()
     picture = f'<img class="topology" alt="Topology of {xml(proof.cluster)}" src="data:image/svg+xml;base64,{data}">'
     return f'<h2>Topology</h2><div class="figure" tabindex="0">{picture}</div>\n'

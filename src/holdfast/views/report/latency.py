@@ -12,13 +12,15 @@ from holdfast.views.report.markdown import table
 from holdfast.views.report.outcomes import format_count, format_duration, format_offset
 from holdfast.views.svg_elements import path, text
 
+# The y coordinates of the top and bottom edges of the plot area.
 TOP, BOTTOM = 10.0, 250.0
 MAX_POINTS = 3000
 _MIN_LATENCY_S = 0.001
+# The table of latencies divides the drill into this many periods.
 _SLICE_COUNT = 12
 # Markers are drawn in this order, so that unsuccessful operations appear on top of successful ones.
 OUTCOME_LABELS: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
-# Markers: a dot (a zero-length line with round caps), an open diamond and a cross.
+# The SVG path data of each marker: a dot (a zero-length line with round caps), an open diamond and a cross.
 _SHAPES: Mapping[str, str] = {"ok": "h0", "indeterminate": "m-4 0l4-4 4 4-4 4z", "fail": "m-3-3l6 6m0-6l-6 6"}
 
 # The outcome of an operation, and the x and y coordinates at which it is drawn.

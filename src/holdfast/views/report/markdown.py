@@ -54,9 +54,12 @@ def escape_markdown(text: str) -> str:
 
 def escape_prose(text: str) -> str:
     """Escape a text as `escape_markdown` does, but keep code spans in backticks."""
-    return re.sub(
-        rf"`[^`]+`|{_SPECIAL_CHARACTER.pattern}", lambda match: f"\\{match[0]}" if match[1] else match[0], clean(text)
-    )
+
+    def escape(match: re.Match[str]) -> str:
+        special_character = match[1]
+        return f"\\{special_character}" if special_character else match[0]
+
+    return re.sub(rf"`[^`]+`|{_SPECIAL_CHARACTER.pattern}", escape, clean(text))
 
 
 def code_block(text: str) -> str:
@@ -67,7 +70,7 @@ def code_block(text: str) -> str:
     return f"{fence}sh\n{line}\n{fence}"
 
 
-def table(headings: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int = 99) -> str:
+def table(headings: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int | None = None) -> str:
     """Return an aligned table, or "" if there are no rows.
 
     The column with the index ``first_numeric`` and all later columns are right-aligned. By default, all columns are
@@ -76,6 +79,8 @@ def table(headings: Sequence[str], rows: Iterable[Sequence[str]], first_numeric:
     lines = [[escape_markdown(cell) for cell in row] for row in rows]
     if not lines:
         return ""
+    if first_numeric is None:
+        first_numeric = len(headings)
     widths = [max(3, *map(len, column)) for column in zip(headings, *lines, strict=True)]
     divider = [
         "-" * (width - 1) + ":" if index >= first_numeric else "-" * width for index, width in enumerate(widths)
@@ -98,7 +103,8 @@ def bullets(items: Iterable[str]) -> str:
 
 def wrap_blocks(blocks: Iterable[str]) -> str:
     """Join blocks into one text and wrap its prose. Tables, headings, pictures and code spans are not broken."""
-    return "\n\n".join("\n".join(map(_wrap_line, block.split("\n"))) for block in blocks if block) + "\n"
+    text = "\n\n".join(block for block in blocks if block)
+    return "\n".join(map(_wrap_line, text.split("\n"))) + "\n"
 
 
 def _wrap_line(line: str) -> str:
@@ -245,7 +251,7 @@ def closing_blocks(proof: Proof) -> Iterator[str]:
         yield "## Limits"
         yield bullets(map(escape_markdown, proof.limits))
     yield "## What was tested, and how to repeat it"
-    yield table(("setting", "value"), (row for row in describe_setup(proof).items() if row[1]))
+    yield table(("setting", "value"), ((name, value) for name, value in describe_setup(proof).items() if value))
     yield code_block(proof.repeat_command)
     yield "## How to read this"
     yield table(("term", "meaning"), _GLOSSARY)

@@ -25,6 +25,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.views.text import counted, format_list, format_timestamp, unique
 
 _SECONDS_PER_UNIT: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
+_WORD = re.compile(r"[\w.-]+")
 _AMOUNT = re.compile(r"(\d[\d,]*(?:\.\d+)?)\s*(ms|min|h)?\b")
 
 
@@ -148,7 +149,11 @@ def worst_promises(drills: Iterable[DrillRecord]) -> list[WorstResult]:
     groups = group_by_key(
         ((promise.sentence, promise.target), (promise, drill.title)) for drill in drills for promise in drill.promises
     )
-    return [WorstResult(*max(results, key=_rank_result), len(results)) for results in groups.values()]
+    worst_results = []
+    for results in groups.values():
+        promise, drill_title = max(results, key=_rank_result)
+        worst_results.append(WorstResult(promise, drill_title, drill_count=len(results)))
+    return worst_results
 
 
 def _rank_result(result: tuple[Promise, str]) -> tuple[int, float]:
@@ -160,7 +165,10 @@ def _rank_result(result: tuple[Promise, str]) -> tuple[int, float]:
 def parse_amount(text: str) -> float:
     """Parse the first number in a text, converting times to seconds (``830 ms`` is 0.83); -1 if there is none."""
     match = _AMOUNT.search(text)
-    return float(match[1].replace(",", "")) * _SECONDS_PER_UNIT.get(match[2] or "", 1.0) if match else -1.0
+    if not match:
+        return -1.0
+    number, unit = match.groups()
+    return float(number.replace(",", "")) * _SECONDS_PER_UNIT.get(unit, 1.0)
 
 
 def describe_failover_phases(drill: DrillRecord) -> str:
@@ -188,14 +196,17 @@ def describe_old_leader(drill: DrillRecord) -> str:
 
 def describe_moment(moment: Moment) -> str:
     """Return an event's text, prefixed with its host unless the text already names the host."""
-    mentions_host = set(re.findall(r"[\w.-]+", moment.text)) >= set(re.findall(r"[\w.-]+", moment.host))
+    words = _WORD.findall(moment.text)
+    mentions_host = all(host in words for host in _WORD.findall(moment.host))
     return moment.text if mentions_host else f"{moment.host}: {moment.text}"
 
 
 def describe_target(fault: InjectedFault) -> str:
     """Describe where a fault was injected: its target, and the hosts that the target resolved to."""
-    hosts = format_list(fault.hosts, 9)
-    return f"{fault.target} = {hosts}" if fault.target and fault.target != hosts else hosts or "nobody"
+    hosts = format_list(fault.hosts, limit=9)
+    if fault.target and fault.target != hosts:
+        return f"{fault.target} = {hosts}"
+    return hosts or "nobody"
 
 
 def describe_period(fault: InjectedFault) -> str:

@@ -89,7 +89,8 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
 
     Raises DrillError if the orders could not be read back, because they cannot be verified then.
     """
-    (fault,), loads = drill.faults, drill.loads
+    (fault,) = drill.faults
+    loads = drill.loads
     shop = next((customer for customer in loads.customers.values() if customer.is_shop), None)
     orders = shop.history if shop else None
     if not shop or not orders or not orders.final_keys:
@@ -98,7 +99,7 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
     power_on_s = fault.from_s + (drill.scenario.faults[0].hold_s or 0.0)
     history = tuple(operation for operations in shop.histories.values() for operation in operations)
     reads, writes = requests_of_kind(history, RequestKind.READ), requests_of_kind(history, RequestKind.WRITE)
-    times_s = loads.begun_s, loads.ended_s, fault.from_s
+    (stored_order_keys,) = shop.final_keys.values()
     return DemoResult(
         host=", ".join(fault.hosts),
         leader=leader,
@@ -110,8 +111,8 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
         healthy_after_s=None if drill.recovery_s is None else drill.healed_s + drill.recovery_s - power_on_s,
         writes_came_back=is_steady(success_times(writes, RequestKind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
         history=history,
-        reads=path_statistics("reads", reads, *times_s),
-        writes=path_statistics("orders", writes, *times_s, *shop.final_keys.values()),
+        reads=path_statistics("reads", reads, loads.begun_s, loads.ended_s, fault.from_s),
+        writes=path_statistics("orders", writes, loads.begun_s, loads.ended_s, fault.from_s, stored_order_keys),
         checks=check_ledger(orders),
     )
 
@@ -145,7 +146,7 @@ def _describe_recovery(result: DemoResult) -> str:
 
 
 def describe_verdict(result: DemoResult) -> str:
-    """Return the verdict with its sample size, because one power cut proves nothing about the next."""
+    """Return the verdict. It states the sample size, so that nobody takes a single power cut for a guarantee."""
     if result.promises_kept is None:
         return "Verdict: unknown, because no order was acknowledged before the power was cut."
     sample_size = f"1 power cut, {result.writes.acknowledged} acknowledged orders"

@@ -11,8 +11,8 @@ STATE_BY_VERDICT: Mapping[Verdict, State] = {
     Verdict.BROKEN: State.DOWN,
     Verdict.UNKNOWN: State.UNKNOWN,
 }
-# The text colour of each verdict, keyed by the theme's page colour. The colours of the icons cannot be reused:
-# they are too pale for small text on white. The colours below have a contrast ratio above 4.5.
+# The text colour of each verdict in each theme; a theme is identified by its page colour. The colours of the icons
+# are too pale for small text on white. The colours below have a contrast ratio above 4.5.
 _TEXT_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#0b6b34", Verdict.BROKEN: "#b01c1c", Verdict.UNKNOWN: "#64517a"},
     DARK.page: {Verdict.KEPT: "#6fdc8c", Verdict.BROKEN: "#ff9c95", Verdict.UNKNOWN: "#cdb8df"},
@@ -138,6 +138,8 @@ def css() -> str:
 def _theme_css(theme: Theme) -> str:
     text_colours = _TEXT_COLOURS[theme.page]
     is_light = theme is LIGHT
+    ok_colour, _ = theme.states[State.OK]
+    degraded_colour, _ = theme.states[State.DEGRADED]
     root_variables = {
         "page": theme.page,
         "zone": theme.zone,
@@ -147,9 +149,9 @@ def _theme_css(theme: Theme) -> str:
         "text": theme.text,
         "muted": "#526176" if is_light else "#a3b1c2",
         "accent": theme.accent,
-        "good": theme.states[State.OK][0],
+        "good": ok_colour,
         "bad": text_colours[Verdict.BROKEN],
-        "warn": "#a85800" if is_light else theme.states[State.DEGRADED][0],
+        "warn": "#a85800" if is_light else degraded_colour,
         "fault": "#d98a1f" if is_light else "#d79a3f",
         "on-fault": "#231500",
         "served": "#b9cbe6" if is_light else "#3b5273",
@@ -167,4 +169,5 @@ def _theme_css(theme: Theme) -> str:
 
 
 def _variables_rule(selector: str, variables: Mapping[str, str]) -> str:
-    return f"{selector}{{{';'.join(f'--{name}:{value}' for name, value in variables.items())}}}"
+    declarations = ";".join(f"--{name}:{value}" for name, value in variables.items())
+    return f"{selector}{{{declarations}}}"

@@ -105,7 +105,7 @@ def _promise_lines(promises: Sequence[Promise]) -> Iterable[Line]:
 
 
 def _loss_lines(drill: DrillRecord) -> Iterable[Line]:
-    """Yield the number of lost writes, then a line for each permitted loss of cache writes."""
+    """Yield the number of lost writes. If a cache lost writes within its allowance, add a line that says so."""
     lost_count, style = count_lost_writes(drill.paths), "green"
     if lost_count:
         style = "bold red"

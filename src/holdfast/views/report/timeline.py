@@ -24,10 +24,16 @@ from holdfast.views.report.outcomes import (
 from holdfast.views.svg_elements import group, path, rect, tag, text, truncate
 from holdfast.views.text import format_list
 
-_LANE_HEIGHT, _ROW_HEIGHT = 30.0, 19.0
+# All lengths are in pixels.
+_LANE_HEIGHT, _ROW_HEIGHT, _FAULT_ROW_HEIGHT = 30.0, 19.0, 22
+_PATH_BAR_HEIGHT, _FAULT_BAR_HEIGHT, _MARK_SIZE = 18, 16, 10
+# The free space on each side of a moment and its caption.
+_MOMENT_MARGIN = 6
 _CHAR_WIDTH = 5.9  # mean width of a character in a label, in px
 _CAPTION_PADDING = 8
 _MAX_ROWS = 6
+# Longer texts are truncated to these numbers of characters.
+_MAX_LANE_LABEL_CHARS, _MAX_FAULT_CAPTION_CHARS, _MAX_MOMENT_CAPTION_CHARS = 15, 60, 64
 # A gap is drawn only if it lasts this long, and also fills this fraction of the timeline. The longest gap of a path
 # needs to meet only one of the two conditions.
 _MIN_GAP_S, _MIN_GAP_FRACTION = 1.0, 1 / 150
@@ -57,7 +63,7 @@ def draw_timeline(drill: DrillRecord, id_prefix: str) -> str:
     y = 8.0
     for fault in drill.faults:
         body.append(_draw_fault(fault, time_scale, y))
-        y += 22
+        y += _FAULT_ROW_HEIGHT
     body.append(_draw_label("faults", top=8, height=y - 8) if drill.faults else "")
     for statistics in drill.paths:
         body.append(_draw_path_lane(drill, statistics, time_scale, y + 6))
@@ -86,7 +92,7 @@ def _describe_gap(statistics: PathStatistics) -> str:
 
 
 def _draw_label(label: str, top: float, height: float) -> str:
-    return text(LEFT - 12, top + height / 2 + 4, truncate(label, 15), "lane-name", "end")
+    return text(LEFT - 12, top + height / 2 + 4, truncate(label, _MAX_LANE_LABEL_CHARS), "lane-name", "end")
 
 
 def _find_caption_area(box: Box, caption: str) -> Box:
@@ -105,10 +111,10 @@ def _draw_caption(box: Box, caption: str, inside_class: str, outside_class: str)
 
 
 def _draw_fault(fault: InjectedFault, time_scale: TimeScale, y: float) -> str:
-    box = time_scale.box(fault.from_s, fault.to_s, y, 16)
+    box = time_scale.box(fault.from_s, fault.to_s, y, _FAULT_BAR_HEIGHT)
     caveat = "" if fault.is_confirmed else " (without evidence)"
-    label = truncate(f"{fault.fault}: {format_list(fault.hosts, 4)}{caveat}", 60)
-    bar = rect(box, "fault" if fault.is_confirmed else "fault blunt", 3)
+    label = truncate(f"{fault.fault}: {format_list(fault.hosts, limit=4)}{caveat}", _MAX_FAULT_CAPTION_CHARS)
+    bar = rect(box, "fault" if fault.is_confirmed else "fault blunt", radius=3)
     caption = _draw_caption(box, label, "on-fault" if fault.is_confirmed else "note", "note")
     return group(bar, caption, title=f"{fault.title}{caveat}")
 
@@ -121,9 +127,8 @@ def find_visible_gaps(drill: DrillRecord, statistics: PathStatistics) -> tuple[G
     )
     gaps = [Gap(before, after) for before, after in pairwise(success_times_s)]
     # On a path with few requests, every interval is long. So a gap must also be far longer than the median interval.
-    threshold_s = max(
-        _MIN_GAP_S, drill.length_s * _MIN_GAP_FRACTION, 8 * median([gap.length_s for gap in gaps] or [0.0])
-    )
+    median_interval_s = median(gap.length_s for gap in gaps) if gaps else 0.0
+    threshold_s = max(_MIN_GAP_S, drill.length_s * _MIN_GAP_FRACTION, 8 * median_interval_s)
     other_gaps = (gap for gap in gaps if gap.to_s <= longest_gap.from_s or gap.from_s >= longest_gap.to_s)
     visible_gaps = [gap for gap in other_gaps if gap.length_s >= threshold_s]
     if longest_gap.length_s >= min(_MIN_GAP_S, drill.length_s * _MIN_GAP_FRACTION):
@@ -133,13 +138,19 @@ def find_visible_gaps(drill: DrillRecord, statistics: PathStatistics) -> tuple[G
 
 def _draw_path_lane(drill: DrillRecord, statistics: PathStatistics, time_scale: TimeScale, y: float) -> str:
     visible_gaps = find_visible_gaps(drill, statistics)
-    edges = [0.0, *(edge for gap in visible_gaps for edge in (gap.from_s, gap.to_s)), drill.length_s]
-    served_spans = zip(edges[::2], edges[1::2], strict=True)
-    shapes = [rect(time_scale.box(start, end, y, 18), "served", 3) for start, end in served_spans if end > start]
+    # Requests were served before, between and after the gaps.
+    served_from_s = [0.0, *(gap.to_s for gap in visible_gaps)]
+    served_to_s = [*(gap.from_s for gap in visible_gaps), drill.length_s]
+    shapes = [
+        rect(time_scale.box(from_s, to_s, y, _PATH_BAR_HEIGHT), "served", radius=3)
+        for from_s, to_s in zip(served_from_s, served_to_s, strict=True)
+        if to_s > from_s
+    ]
     for gap in visible_gaps:
-        box = time_scale.box(gap.from_s, gap.to_s, y, 18)
-        shapes += [rect(box, "hole", 2), _draw_caption(box, format_duration(gap.length_s), "hole-name", "on-served")]
-    return _draw_label(statistics.name, y, 18) + group(*shapes, title=_describe_gap(statistics))
+        box = time_scale.box(gap.from_s, gap.to_s, y, _PATH_BAR_HEIGHT)
+        caption = _draw_caption(box, format_duration(gap.length_s), "hole-name", "on-served")
+        shapes += [rect(box, "hole", radius=2), caption]
+    return _draw_label(statistics.name, y, _PATH_BAR_HEIGHT) + group(*shapes, title=_describe_gap(statistics))
 
 
 def assign_rows(moments: Sequence[Moment], time_scale: TimeScale) -> list[int]:
@@ -149,24 +160,29 @@ def assign_rows(moments: Sequence[Moment], time_scale: TimeScale) -> list[int]:
     """
     rows, row_ends = [], [0.0] * _MAX_ROWS
     for moment in moments:
-        box = time_scale.box(moment.at_s, moment.until_s or moment.at_s, 0, 10)
-        area = _find_caption_area(box, truncate(describe_moment(moment), 64))
-        row = next((index for index, end in enumerate(row_ends) if end <= min(box.x, area.x) - 6), _MAX_ROWS)
+        box = time_scale.box(moment.at_s, moment.until_s or moment.at_s, y=0, height=_MARK_SIZE)
+        area = _find_caption_area(box, _format_caption(moment))
+        left_edge = min(box.x, area.x) - _MOMENT_MARGIN
+        row = next((index for index, end in enumerate(row_ends) if end <= left_edge), _MAX_ROWS)
         if row < _MAX_ROWS:
-            row_ends[row] = max(box.right, area.right) + 6
+            row_ends[row] = max(box.right, area.right) + _MOMENT_MARGIN
         rows.append(row)
     return rows
+
+
+def _format_caption(moment: Moment) -> str:
+    return truncate(describe_moment(moment), _MAX_MOMENT_CAPTION_CHARS)
 
 
 def _draw_moment(moment: Moment, row: int, time_scale: TimeScale, lane_top: float) -> str:
     """Draw a moment. If no row was free for it, it is drawn in the last row, without a caption."""
     y = lane_top + _ROW_HEIGHT * (min(row, _MAX_ROWS - 1) + 0.5)
-    box = time_scale.box(moment.at_s, moment.until_s or moment.at_s, y - 5, 10)
-    bar = "" if moment.until_s is None else rect(box, f"span {moment.kind}", 3)
+    box = time_scale.box(moment.at_s, moment.until_s or moment.at_s, y - _MARK_SIZE / 2, _MARK_SIZE)
+    bar = "" if moment.until_s is None else rect(box, f"span {moment.kind}", radius=3)
     mark = tag(
         "path", d=MARK_SHAPES[moment.kind], transform=f"translate({box.x:g} {y:g})", class_=f"mark {moment.kind}"
     )
-    caption = _draw_caption(box, truncate(describe_moment(moment), 64), "note", "note") if row < _MAX_ROWS else ""
+    caption = _draw_caption(box, _format_caption(moment), "note", "note") if row < _MAX_ROWS else ""
     until = "" if moment.until_s is None else f" to {format_offset(moment.until_s)}"
     return group(bar, mark, caption, title=f"{format_offset(moment.at_s)}{until}: {describe_moment(moment)}")
 
