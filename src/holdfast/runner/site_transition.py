@@ -194,7 +194,7 @@ class SiteRemoval(Transition):
                     open_gate_argv = phase.before.components[member.component].leading.open_gate
                     await fleet.run(member.host, open_gate_argv, COMMAND_TIMEOUT_S)
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
-        # Only a two-site design has the commands that forget a site. Build one with the hosts that now remain.
+        # Some components that must forget the site exist only in a two-site design. Build one from the new layout.
         updated_layout = layout_during_removal(phase, layout_of(ctx.design))
         two_site_design = removal_phase(updated_layout, ctx.design).before
         await _forget_sites(ctx, two_site_design.at(remaining_site))
