@@ -1,13 +1,17 @@
-"""Weigh the findings of an examination, and choose the most likely cause of the present trouble.
+"""Choose the most likely cause of the present trouble, from the data that `examination.py` has collected.
 
-No rule here knows a particular fault. A finding weighs more the more directly it was measured, the deeper it lies on
-the path of the affected requests, and the closer it is to the onset.
+A *lead* is a finding that may explain the trouble, and its *weight* is a score on the scale in `model/leads.py`. The
+*onset* is the time at which requests began to fail or slow down. A *stage* is a position on the path of a request,
+numbered from the edge inward. A log *template* stands for all log lines that differ only in their values.
+
+No rule here is specific to one fault. A lead weighs more if it was measured directly, lies at a later stage, or began
+close to the onset. The small numbers that are added to weights only rank leads of similar strength.
 """
 
 import re
 import shlex
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design
@@ -28,7 +32,7 @@ from holdfast.model.leads import (
 from holdfast.model.log_templates import Severity, extract_message, mask_values
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.traffic import Outcome, Traffic
+from holdfast.model.traffic import Traffic
 from holdfast.runner.examination import (
     CHANGE_HORIZON_S,
     DEFAULT_ONSET_AGE_S,
@@ -36,22 +40,17 @@ from holdfast.runner.examination import (
     Change,
     Examination,
     LogSummary,
-    find_onset_age_s,
 )
+from holdfast.runner.symptom import COINCIDENCE_S, MISMATCH_PENALTY, Symptom, find_symptom
 
-# A change at the onset outweighs all but a decisive measurement behind the application.
+# The weight of a change at the onset. A decisive measurement outweighs it only at a stage after the router.
 CHANGE_AT_ONSET = DECISIVE + Stage.ROUTER
-# New load outweighs the queues that it causes, but not a service that is sick.
+# The weight of a surge of requests. It outweighs the queues that the surge causes, but not an unhealthy service.
 NEW_LOAD = SICK_SERVICE - 4
-# This is subtracted if a lead does not fit the symptom: it is off the requests' path, or it explains only slowness.
-MISFIT = 15
-# A change coincides with the onset if it was at most this long before. The onset is known to a few seconds.
-COINCIDENCE_S = 15.0
-# While no request suffers, a weak suspect is mentioned only if it has lasted this long.
+# While no request is affected, a weak suspect is mentioned only if it has lasted this long.
 LASTING_S = 10.0
 
-_STAGES = {"edge": Stage.EDGE, "app": Stage.APPLICATION, "database": Stage.DATABASE, "cache": Stage.CACHE}
-_STAGES |= {"files": Stage.FILES}
+_WEIGHTS_BY_STRENGTH = {Strength.DECISIVE: DECISIVE, Strength.SATURATED: SATURATED, Strength.WEAK: UNUSUAL}
 _REMEDIES = {
     "release": "holdfast release rollback --app {component}",
     "drift": "holdfast check drift shows the change; holdfast apply undoes it",
@@ -72,45 +71,10 @@ _HANG_UP = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Symptom:
-    """What the leads have to explain. ``onset_age_s`` is None if no request is affected."""
-
-    design: Design
-    onset_age_s: float | None
-    components: frozenset[str]
-    is_slow: bool
-    affected_count: int
-    has_other_signs: bool
-
-    def stage_of(self, component: str) -> Stage:
-        engine = self.design.components.get(component)
-        if engine is None or engine.system or not engine.vital:
-            return Stage.HOST
-        return _STAGES.get(engine.kind, Stage.ROUTER)
-
-    def misfit_of(self, component: str) -> int:
-        return 0 if component in self.components else MISFIT
-
-    def coincides(self, age_s: float | None) -> bool:
-        return bool(self.onset_age_s and age_s and abs(age_s - self.onset_age_s) <= COINCIDENCE_S)
-
-
 def weigh_leads(design: Design, examination: Examination) -> Verdict:
-    """Return the leads of an examination in their order."""
+    """Return the most likely cause, if any lead weighs enough, and the other leads in order of relevance."""
     traffic = examination.status.traffic
-    troubles = [trouble for application in traffic for trouble in application.shared_troubles]
-    is_slow = not troubles or any(
-        trouble.outcome not in (Outcome.FAILED, Outcome.REFUSED, Outcome.REDIRECTED)
-        or not {"502", "503", "504"}.isdisjoint(trouble.statuses)
-        for trouble in troubles
-    )
-    affected_count = max((trouble.count for trouble in troubles), default=0)
-    # Requests that hang are not in the log yet, and the balancer hides an application server that fails.
-    has_other_signs = not examination.status.serving or any(application.has_dropped for application in traffic)
-    symptom = _Symptom(
-        design, find_onset_age_s(traffic), _find_path(design, traffic), is_slow, affected_count, has_other_signs
-    )
+    symptom = find_symptom(design, examination)
     leads = _merge_hosts(
         (
             *_weigh_members(symptom, examination),
@@ -119,12 +83,13 @@ def weigh_leads(design: Design, examination: Examination) -> Verdict:
             *_weigh_changes(symptom, examination),
             *_weigh_surges(symptom, traffic),
             *_weigh_refusals(traffic),
-            *_weigh_entrance(design, traffic),
+            *_weigh_unreachable_vip(design, traffic),
         )
     )
-    has_cause = bool(leads) and leads[0].weight >= EFFECT - (MISFIT if troubles else 0)
-    others = sorted(leads[has_cause:], key=_is_effect)
-    return Verdict(leads[0] if has_cause else None, tuple(others), symptom.components)
+    has_affected_requests = any(application.shared_troubles for application in traffic)
+    min_cause_weight = EFFECT - MISMATCH_PENALTY if has_affected_requests else EFFECT
+    cause = leads.pop(0) if leads and leads[0].weight >= min_cause_weight else None
+    return Verdict(cause, tuple(sorted(leads, key=_is_effect)), symptom.components)
 
 
 def _is_effect(lead: Lead) -> bool:
@@ -132,37 +97,22 @@ def _is_effect(lead: Lead) -> bool:
     return lead.kind in ("member", "measurement") and lead.stage <= Stage.ROUTER and lead.weight < NEW_ERROR
 
 
-def _find_path(design: Design, traffic: Iterable[Traffic]) -> frozenset[str]:
-    """Return the components that the requests of the affected applications depend on."""
-    affected = {
-        design.member_name_for(application.application) for application in traffic if application.shared_troubles
-    }
-    if not affected:
-        return frozenset(design.components)
-    used = {binding.server.component for binding in design.bindings if binding.client.component in affected}
-    shared = {
-        name
-        for name, component in design.components.items()
-        if component.vital and (component.kind == "edge" or component.kind not in _STAGES)
-    }
-    return frozenset(affected | used | shared)
-
-
 def _merge_hosts(leads: Iterable[Lead]) -> list[Lead]:
-    """Return the leads by falling weight. Those that differ only in their host and figures become one."""
+    """Return the leads, heaviest first. Leads whose summaries differ only in host and numbers are merged."""
 
-    def find_key(lead: Lead) -> str:
+    def strip_host_and_numbers(lead: Lead) -> str:
         host = re.escape(lead.hosts[0]) if lead.hosts else "$"
+        # A number that is part of a name, an address or a path is kept.
         return re.sub(rf"\b{host}\b|(?<![\w.:/-])\d+(\.\d)?(?![\w.:/-])", "", lead.summary)
 
     ordered = sorted(leads, key=lambda lead: -lead.weight)
     return [
         replace(group[0], hosts=tuple(dict.fromkeys(host for lead in group for host in lead.hosts)))
-        for group in group_by_key((find_key(lead), lead) for lead in ordered).values()
+        for group in group_by_key((strip_host_and_numbers(lead), lead) for lead in ordered).values()
     ]
 
 
-def _weigh_members(symptom: _Symptom, examination: Examination) -> Iterator[Lead]:
+def _weigh_members(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
     status = examination.status
     for violation in status.violations:
         command = "keep the evidence before anything is changed: holdfast status -o json"
@@ -174,86 +124,95 @@ def _weigh_members(symptom: _Symptom, examination: Examination) -> Iterator[Lead
             summary = f"host {member.host} does not answer"
             yield Lead(_weigh_lost_host(symptom), "member", Stage.HOST, hosts, summary, (reading.reason,), command)
         elif reading.state is not State.OK:
-            # The quoted line may be minutes old. Of a unit that runs, the log templates have the present errors.
+            # Quote the log only if a cause was found on the host, such as a stopped unit. Otherwise the line may be
+            # minutes old, and `_weigh_logs` reports the current errors.
             reason, _, log_line = reading.reason.partition("; its log says: ")
             quote = mask_values(extract_message(log_line)) if reading.has_cause else ""
-            summary = f"{member.name} is {reading.state}: {reason}" + (quote and f"; its log says: {quote}")
+            summary = f"{member.name} is {reading.state}: {reason}" + (f"; its log says: {quote}" if quote else "")
             weight = _weigh_member(symptom, examination, member, reading)
             yield Lead(weight, "member", stage, hosts, summary, (), reading.remedy)
 
 
-def _weigh_lost_host(symptom: _Symptom) -> int:
-    """The cluster is built to serve without one host, so lasting trouble probably has a cause of its own."""
+def _weigh_lost_host(symptom: Symptom) -> int:
+    """Return the weight of an unreachable host.
+
+    The cluster can serve without one host. If requests keep failing, they probably do so for another reason.
+    """
     if symptom.onset_age_s is None:
         return HOST_DOWN
     return DECISIVE - 1 if symptom.is_slow or symptom.onset_age_s <= COINCIDENCE_S else NEW_ERROR
 
 
-def _weigh_member(symptom: _Symptom, examination: Examination, member: Member, reading: Reading) -> int:
+def _weigh_member(symptom: Symptom, examination: Examination, member: Member, reading: Reading) -> int:
     status = examination.status
     engine, stage = symptom.design.components[member.component], symptom.stage_of(member.component)
     has_healthy_leader = any(
         other.component == member.component and peer.state is State.OK and peer.role in engine.leading.roles
         for other, peer in status.members
     )
-    # A probe times out whenever its host is busy, and members in front fail whenever something behind them does.
+    # An unknown state proves nothing, because a probe times out whenever its host is busy.
     is_certain = reading.state in (State.DOWN, State.DEGRADED) and not reading.minor_failed_units
     has_lost_peer = reading.state is State.DEGRADED and any(peer.facts == UNREACHABLE for _, peer in status.members)
+    # The edge, applications and routers also fail whenever a service that they depend on fails, so their failure
+    # counts as independent only if a cause was found on their host.
     is_independent = reading.has_cause or ((stage > Stage.ROUTER or engine.kind == "dcs") and not has_lost_peer)
     if not (is_certain and is_independent):
         # An application or edge that is degraded, but not down, usually has a fault of its own.
         is_own_fault = is_certain and stage <= Stage.APPLICATION and reading.state is State.DEGRADED
         weight = NEW_ERROR if is_own_fault else EFFECT
     elif has_healthy_leader and symptom.onset_age_s and not _has_failed_at_onset(symptom, examination, member):
+        # The component still has a healthy leader, so this member's failure hardly affects requests.
         weight = EFFECT + stage
     else:
         weight = SICK_SERVICE + stage
-    return weight - symptom.misfit_of(member.component)
+    return weight - symptom.penalty_for(member.component)
 
 
-def _has_failed_at_onset(symptom: _Symptom, examination: Examination, member: Member) -> bool:
+def _has_failed_at_onset(symptom: Symptom, examination: Examination, member: Member) -> bool:
     """Return whether a member began to log errors at the onset. It may have been the leader until then."""
     return any(
         Member(log.component, log.host) == member
         and log.severity is Severity.ERROR
-        and symptom.coincides(log.first_age_s)
+        and symptom.is_at_onset(log.first_age_s)
         and _is_novel(symptom, log)
         for log in examination.logs
     )
 
 
-def _weigh_suspects(symptom: _Symptom, examination: Examination) -> Iterator[Lead]:
+def _weigh_suspects(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    """Yield the suspects: the possible causes that the components' own measurements have found."""
     for member, inspection, observation in examination.observations:
         for suspect in observation.suspects:
             stage = inspection.stage if suspect.stage is None else suspect.stage
-            weight = {Strength.DECISIVE: DECISIVE, Strength.SATURATED: SATURATED, Strength.WEAK: UNUSUAL}[
-                suspect.strength
-            ]
+            weight = _WEIGHTS_BY_STRENGTH[suspect.strength]
             if suspect.strength is Strength.SATURATED:
-                # A queue at the application is usually the effect of something behind it.
-                weight = (EFFECT if stage <= Stage.APPLICATION else weight) - (0 if symptom.is_slow else MISFIT)
-                if symptom.onset_age_s is None and not symptom.has_other_signs:
+                if stage <= Stage.APPLICATION:
+                    # A queue at the application is usually the effect of a slow service that it depends on.
+                    weight = EFFECT
+                if not symptom.is_slow:
+                    weight -= MISMATCH_PENALTY
+                if symptom.is_absent:
                     weight = UNUSUAL + 10
-            is_momentary = stage in (Stage.APPLICATION, Stage.OUTSIDE, Stage.HOST)
-            is_passing = is_momentary if suspect.age_s is None else suspect.age_s < LASTING_S
+            is_usually_brief = stage in (Stage.APPLICATION, Stage.OUTSIDE, Stage.HOST)
+            is_brief = is_usually_brief if suspect.age_s is None else suspect.age_s < LASTING_S
             if suspect.strength is Strength.WEAK:
-                if is_passing and symptom.onset_age_s is None and not symptom.has_other_signs:
+                if is_brief and symptom.is_absent:
                     continue
                 if stage is Stage.DATABASE and suspect.age_s and symptom.onset_age_s and symptom.is_slow:
                     # While requests are slow, a slow session is a possible cause if there is no better one.
-                    weight = EFFECT - MISFIT
-            if symptom.coincides(suspect.age_s):
+                    weight = EFFECT - MISMATCH_PENALTY
+            if symptom.is_at_onset(suspect.age_s):
                 weight += 3
-            weight += stage - symptom.misfit_of(member.component)
+            weight += stage - symptom.penalty_for(member.component)
             texts = suspect.summary, suspect.evidence, suspect.next_command
             yield Lead(weight, "measurement", stage, (member.host,), *texts, suspect.age_s)
 
 
-def _weigh_logs(symptom: _Symptom, logs: Iterable[LogSummary]) -> Iterator[Lead]:
+def _weigh_logs(symptom: Symptom, logs: Iterable[LogSummary]) -> Iterator[Lead]:
     """Yield the templates that are new or much more frequent since the onset."""
     groups = group_by_key(((log.source, re.sub(r"\d+", "", log.message)), log) for log in logs)
     for group in groups.values():
-        log = _add_up(group)
+        log = _sum_over_hosts(group)
         stage = symptom.stage_of(log.component)
         is_noise = _ROUTINE_LINE.search(log.message) or (
             stage is not Stage.APPLICATION and _HANG_UP.search(log.message)
@@ -271,7 +230,7 @@ def _weigh_logs(symptom: _Symptom, logs: Iterable[LogSummary]) -> Iterator[Lead]
             yield Lead(weight, "log", stage, hosts, summary, evidence, command, log.first_age_s)
 
 
-def _add_up(logs: list[LogSummary]) -> LogSummary:
+def _sum_over_hosts(logs: list[LogSummary]) -> LogSummary:
     """Return one template's summary for all hosts, under the host with the most lines."""
     return replace(
         max(logs, key=lambda log: log.count),
@@ -283,65 +242,73 @@ def _add_up(logs: list[LogSummary]) -> LogSummary:
     )
 
 
-def _is_novel(symptom: _Symptom, log: LogSummary) -> bool:
-    """Return whether a template is new, much more frequent, or back after a pause that its rate does not explain."""
+def _is_novel(symptom: Symptom, log: LogSummary) -> bool:
+    """Return whether a template is new, much more frequent than before the onset, or back after a long pause."""
     period_s = (symptom.onset_age_s or DEFAULT_ONSET_AGE_S) + ONSET_MARGIN_S
     rate = log.count / period_s
     if log.pause_s is None:
-        # On a busy site the baseline is short, and may lack a rare line by chance.
+        # No such line was found before the onset. That is significant only if enough of the earlier log was read:
+        # five minutes, or enough to expect two such lines at the present rate.
         return log.baseline_s >= 300 or log.baseline_s * rate >= 2
+    # At the present rate, at least four lines would have been logged during the pause.
     has_resumed = log.pause_s >= 20 and log.pause_s * rate >= 4
-    return (log.count >= 3 and (has_resumed or rate >= 4 * log.earlier_rate)) or log.pause_s >= 10 * period_s
+    is_more_frequent = rate >= 4 * log.earlier_rate
+    was_long_absent = log.pause_s >= 10 * period_s
+    return (log.count >= 3 and (has_resumed or is_more_frequent)) or was_long_absent
 
 
-def _weigh_log(symptom: _Symptom, log: LogSummary, stage: Stage) -> int | None:
+def _weigh_log(symptom: Symptom, log: LogSummary, stage: Stage) -> int | None:
     """Return the weight of a novel template; None if it is of no interest."""
-    continues = log.count >= 3 and log.last_age_s <= max(10, 3 * (log.first_age_s - log.last_age_s) / log.count)
+    span_s = log.first_age_s - log.last_age_s
+    # The lines are still coming if the latest one is at most 10 s, or three average intervals, old.
+    is_ongoing = log.count >= 3 and log.last_age_s <= max(10, 3 * span_s / log.count)
     if stage is Stage.ROUTER and (log.severity < Severity.ERROR or symptom.onset_age_s is None):
         return None
     if symptom.onset_age_s is None:
-        return UNUSUAL + log.severity if continues and log.severity > Severity.PLAIN else None
-    is_at_onset = symptom.coincides(log.first_age_s)
+        return UNUSUAL + log.severity if is_ongoing and log.severity > Severity.PLAIN else None
+    is_at_onset = symptom.is_at_onset(log.first_age_s)
     if log.severity is Severity.PLAIN:
-        return UNUSUAL - symptom.misfit_of(log.component) if is_at_onset else None
-    bonuses = (
-        # Routers mostly log what they notice of other members.
+        return UNUSUAL - symptom.penalty_for(log.component) if is_at_onset else None
+    adjustments = (
+        # A router's errors are mostly about failures of other members.
         {Stage.ROUTER: -8, Stage.HOST: 0}.get(stage, stage),
-        0 if continues else -10,
+        0 if is_ongoing else -10,
         0 if log.severity is Severity.ERROR else -4,
         0 if is_at_onset else -3,
-        # The error behind failed requests is logged about as often as they fail.
+        # An error that makes requests fail is logged about once for each failed request.
         0 if log.count >= symptom.affected_count / 4 else -5,
     )
-    return NEW_ERROR + sum(bonuses) - symptom.misfit_of(log.component)
+    return NEW_ERROR + sum(adjustments) - symptom.penalty_for(log.component)
 
 
-def _weigh_changes(symptom: _Symptom, examination: Examination) -> Iterator[Lead]:
-    """Yield the changes before the onset, and the drift and overrides that are still in place."""
+def _weigh_changes(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    """Yield the changes before the onset, and the manual edits (drift) and unit overrides still in place."""
     onset_age_s = symptom.onset_age_s
-    errors = (log for log in examination.logs if log.severity is Severity.ERROR and log.pause_s is None)
-    first_error_age_s = max((log.first_age_s for log in errors if log.count >= 3), default=0.0)
+    new_errors = (log for log in examination.logs if log.severity is Severity.ERROR and log.pause_s is None)
+    first_error_age_s = max((log.first_age_s for log in new_errors if log.count >= 3), default=0.0)
     for change in examination.changes:
-        is_lasting, misfit = change.kind in ("drift", "override"), symptom.misfit_of(change.component)
+        is_still_in_place = change.kind in ("drift", "override")
+        penalty = symptom.penalty_for(change.component)
         before_onset_s = change.age_s - (onset_age_s or 0)
         # The older the onset, the less exactly it is known.
         tolerance_s = COINCIDENCE_S + (onset_age_s or 0) / 8
-        # Restarts and written files are frequent, and act at once.
+        # Restarts and file edits are frequent and take effect at once, so they count only shortly before the onset.
         horizon_s = 3 * tolerance_s if change.kind in ("start", "edit") else CHANGE_HORIZON_S
-        if not is_lasting and (onset_age_s is None or not -tolerance_s <= before_onset_s <= horizon_s):
+        if not is_still_in_place and (onset_age_s is None or not -tolerance_s <= before_onset_s <= horizon_s):
             continue
-        # A file takes effect only when its unit is restarted, which takes a while.
-        is_at_onset = onset_age_s is not None and -tolerance_s <= before_onset_s <= tolerance_s * (1 + is_lasting)
+        # Drift or an override takes effect only when its unit is restarted, so allow more time until the onset.
+        max_delay_s = 2 * tolerance_s if is_still_in_place else tolerance_s
+        is_at_onset = onset_age_s is not None and -tolerance_s <= before_onset_s <= max_delay_s
         # Log lines have exact times. A change after the first errors may be an attempt at a repair.
         is_at_onset = is_at_onset and change.age_s >= first_error_age_s - 2 * COINCIDENCE_S
-        effects = tuple(_find_effects(change, examination)) if is_lasting else ()
+        effects = tuple(_find_effects(change, examination)) if is_still_in_place else ()
         if effects or (is_at_onset and change.kind in _REMEDIES):
-            weight = CHANGE_AT_ONSET - 3 * misfit
+            weight = CHANGE_AT_ONSET - 3 * penalty
         elif is_at_onset:
-            weight = EFFECT - 10 + (change.kind != "start")
-        elif is_lasting:
-            # It has been there for longer, but load or a restart may have brought its effect out only now.
-            weight = (EFFECT + 2 if onset_age_s and before_onset_s <= CHANGE_HORIZON_S else UNUSUAL) - misfit
+            weight = EFFECT - 10 if change.kind == "start" else EFFECT - 9
+        elif is_still_in_place:
+            # The change is older than the onset, but may have done harm only now, under load or after a restart.
+            weight = (EFFECT + 2 if onset_age_s and before_onset_s <= CHANGE_HORIZON_S else UNUSUAL) - penalty
         else:
             weight = -round(abs(before_onset_s))
         subject = f"{change.component}: " if change.kind == "release" else ""
@@ -352,7 +319,8 @@ def _weigh_changes(symptom: _Symptom, examination: Examination) -> Iterator[Lead
 
 
 def _find_effects(change: Change, examination: Examination) -> Iterator[str]:
-    """Yield the findings about the very unit that was overridden, or the member that was recently changed."""
+    """Yield the likely effects of a change: suspects about the overridden unit, and the member's bad state."""
+    # The description of an override begins with the name of its unit.
     subject = f"{change.description.split()[0]} on {change.host} "
     for _, _, observation in examination.observations:
         yield from (suspect.summary for suspect in observation.suspects if suspect.summary.startswith(subject))
@@ -363,7 +331,7 @@ def _find_effects(change: Change, examination: Examination) -> Iterator[str]:
 
 
 def _weigh_refusals(traffic: Iterable[Traffic]) -> Iterator[Lead]:
-    """Yield the limits of the edge that requests hit. No server has answered such a request."""
+    """Yield a lead for each limit at which the edge refuses requests, without passing them to any server."""
     for application in traffic:
         for trouble in application.troubles:
             if not trouble.servers and trouble.statuses and (limit := _EDGE_LIMITS.get(trouble.statuses[0])):
@@ -371,15 +339,18 @@ def _weigh_refusals(traffic: Iterable[Traffic]) -> Iterator[Lead]:
                 yield Lead(SICK_SERVICE, "measurement", Stage.EDGE, (), summary, (), "holdfast runbook")
 
 
-def _weigh_entrance(design: Design, traffic: Iterable[Traffic]) -> Iterator[Lead]:
+def _weigh_unreachable_vip(design: Design, traffic: Iterable[Traffic]) -> Iterator[Lead]:
     if any(application.is_unreachable for application in traffic):
         summary = f"requests have stopped arriving, and this computer cannot connect to {design.spec.edge.vip} either"
         command = "check the route to that address, and the firewalls of the provider and of the hosts"
         yield Lead(SATURATED, "measurement", Stage.EDGE, (), summary, (), command)
 
 
-def _weigh_surges(symptom: _Symptom, traffic: Iterable[Traffic]) -> Iterator[Lead]:
-    """Yield a surge of requests, or a new client that sends many: slow requests use up workers without a surge."""
+def _weigh_surges(symptom: Symptom, traffic: Iterable[Traffic]) -> Iterator[Lead]:
+    """Yield a lead for each application that has a surge of requests, or a new client that sends a large share.
+
+    Such a client matters even without a surge, because a few slow requests can occupy all workers.
+    """
     command = "the edge's option `requests_per_minute` limits each client; see holdfast runbook"
     for application in traffic:
         client, share = application.new_client or ("", 0.0)
@@ -392,5 +363,6 @@ def _weigh_surges(symptom: _Symptom, traffic: Iterable[Traffic]) -> Iterator[Lea
             summary = f"of the requests to {application.application}, {source}"
         else:
             continue
-        weight = NEW_LOAD - (0 if symptom.is_slow else MISFIT) if symptom.onset_age_s else UNUSUAL
+        weight_in_trouble = NEW_LOAD if symptom.is_slow else NEW_LOAD - MISMATCH_PENALTY
+        weight = weight_in_trouble if symptom.onset_age_s else UNUSUAL
         yield Lead(weight, "surge", Stage.EDGE, (), summary, (), command)
