@@ -14,7 +14,7 @@ import pytest
 from holdfast.design.load import source_digest, source_files
 from holdfast.runner import releases
 from holdfast.runner.onhost import build, pieces, unpack
-from holdfast.runner.onhost.archives import extract_here
+from holdfast.runner.onhost.archives import extract_safely
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES
 from holdfast.runner.releases import Releases, pack_to_bytes, pieces_of, split_tree
 
@@ -104,7 +104,7 @@ def test_a_link_in_the_former_release_does_not_become_part_of_the_next(tmp_path:
     (former / "page").symlink_to(outside)
     (own := tmp_path / "own").write_text("ours")
     with tarfile.open(fileobj=io.BytesIO(pack_to_bytes([("page", own, 0o644)]))) as bundle:
-        extract_here(bundle, tmp_path / "next", unpacked_dirs={bundle: former})
+        extract_safely(bundle, tmp_path / "next", unpacked_dirs={bundle: former})
     assert (tmp_path / "next/page").read_text() == "ours"
 
 

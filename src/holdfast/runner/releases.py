@@ -25,7 +25,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.files import move, remove, replace, temporary_folder
 from holdfast.model.recipe import split_release_name
 from holdfast.runner.errors import RunError
-from holdfast.runner.onhost.archives import extract_here
+from holdfast.runner.onhost.archives import extract_safely
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE_NAME_PATTERN, PIECES, group_into_bundles, piece_name
 from holdfast.runner.vault import FOLDER, make_private_folder
 
@@ -139,7 +139,7 @@ class Releases:
         """Extract a release's source archive into a folder. Raises RunError if it is not in the store."""
         try:
             with tarfile.open(self._path(split_release_name(release)[0])) as tar:
-                extract_here(tar, folder)
+                extract_safely(tar, folder)
         except HostError as error:
             raise RunError(f"release {release[:12]}: {error}") from None
         except FileNotFoundError:

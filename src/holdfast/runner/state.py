@@ -31,7 +31,7 @@ from holdfast.runner import agent, sealing
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT, has_changed_real_servers, has_lab
-from holdfast.runner.onhost.archives import extract_here
+from holdfast.runner.onhost.archives import extract_safely
 from holdfast.runner.releases import ROLLBACK_PREFIX, Releases, pack_to_bytes
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, get_operator_name
 from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, CurrentFile, Stamp
@@ -377,7 +377,7 @@ def _unpack_temporarily(archive: bytes, folder: Path) -> Iterator[Path]:
     """Unpack a state's small files into a temporary subfolder, so that an interruption leaves no partial vault."""
     make_private_folder(folder)
     with TemporaryDirectory(dir=folder) as temp_dir, tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        extract_here(tar, Path(temp_dir))
+        extract_safely(tar, Path(temp_dir))
         yield Path(temp_dir)
 
 

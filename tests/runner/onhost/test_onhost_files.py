@@ -70,7 +70,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "chown_tree": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
     "open_lock_file": lambda place: entered(files.open_lock_file(place)),
     "receive_stdin": lambda place: entered(archives.receive_stdin(place, 0)),
-    "extract_here": extracted,
+    "extract_safely": extracted,
 }
 
 
@@ -244,7 +244,7 @@ def test_links_of_root_itself_are_followed(tmp_path: Path) -> None:
 )
 def test_no_archive_leads_out_of_its_folder(members: tuple[tuple[str, str], ...], tmp_path: Path) -> None:
     with pytest.raises((HostError, OSError)), tarfile.open(fileobj=packed(*members)) as tar:
-        archives.extract_here(tar, tmp_path)
+        archives.extract_safely(tar, tmp_path)
     assert not Path("/usr/lib/evil").is_symlink()
     assert not Path("/usr/lib/evil").exists()
 
@@ -257,7 +257,7 @@ def test_no_rights_come_out_of_an_archive(tmp_path: Path) -> None:
         tar.addfile(info)
     buffer.seek(0)
     with tarfile.open(fileobj=buffer) as tar:
-        archives.extract_here(tar, tmp_path)
+        archives.extract_safely(tar, tmp_path)
     assert (tmp_path / "program").stat().st_mode & 0o7777 == 0o755
 
 
@@ -266,7 +266,7 @@ def test_an_archive_that_does_not_fit_is_refused_before_it_fills_the_disk(
 ) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=3))
     with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(HostError, match="GB are free"):
-        archives.extract_here(tar, tmp_path)
+        archives.extract_safely(tar, tmp_path)
     assert not list(tmp_path.iterdir())
 
 

@@ -165,7 +165,7 @@ def test_the_folders_of_loose_modules_go_with_them(tmp_path: Path, monkeypatch: 
     for name in ("holdfast/host/__pycache__/files.pyc", "dashboard/page.js"):
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).touch()
-    program.remove_loose_packages([f"{tmp_path}/holdfast/host/files.py", f"{tmp_path}/dashboard/web.py"])
+    program.remove_legacy_module_folders([f"{tmp_path}/holdfast/host/files.py", f"{tmp_path}/dashboard/web.py"])
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["dashboard", "page.js"]
 
 

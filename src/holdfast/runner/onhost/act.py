@@ -1,4 +1,8 @@
-"""Apply parts on a server: packages, users, files, units and steps, in that order for each member."""
+"""Apply parts on a server: packages, users, files, units and steps, in that order for each member.
+
+A *part* is one item of the desired state, and a *member* is one component on this host. The *ledger* is the server's
+record of what Holdfast has installed. Its key ``owed`` holds the reloads and restarts that are still due, by unit.
+"""
 
 import copy
 import os
@@ -24,6 +28,7 @@ from holdfast.runner.onhost.users import find_gid, find_uid, is_uid_free, lacks_
 
 # An engine may start a temporary server to check its files.
 VERIFY_TIMEOUT_S = 120
+STOP_TIMEOUT_S, JOURNAL_TIMEOUT_S = 90, 10
 # Backups of the files that Holdfast replaced, each under its original path.
 FORMER_FILES_DIR = Path("/var/lib/holdfast/former")
 EFFECT_RANKS = {"none": 0, "reload": 1, "restart": 2}
@@ -35,8 +40,8 @@ KINDS = ("program", "file", "package", "user", "directory", "certificate", "once
 def answer(request: Data) -> Data:
     """Apply parts member by member, reporting each as an event. Raises HostError at the first part that fails.
 
-    Before that, three kinds of parts are applied for all members together: first Holdfast's program, then the files
-    marked ``early``, and then the packages.
+    Three kinds of parts are applied first, for all members together: Holdfast's program, then the files marked
+    ``early``, and then the packages.
     """
     release_reserve_if_full()
     ledger = read_ledger()
@@ -44,7 +49,6 @@ def answer(request: Data) -> Data:
         ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
     remove_obsolete(ledger, request["remove"], request["stop"])
-    # The ledger's ``owed`` holds the reloads and restarts that are still to be done, by unit.
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
     members = [(entry["name"], group_by_kind(entry["parts"])) for entry in request["members"]]
     for member, parts_by_kind in members:
@@ -69,7 +73,7 @@ def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
 def install_program(ledger: Ledger, member: str, part: Data) -> None:
     """Switch to the wanted version of Holdfast's program, unless it is already in use and intact."""
     # The result has a ``state`` only if the program is absent or differs.
-    if "state" not in program.inspect_program(part, {}):
+    if "state" not in program.inspect_program(part, facts={}):
         return
     link = Path(part["path"])
     previous_name = link.resolve().name
@@ -154,7 +158,7 @@ def back_up_former_file(path: Path) -> None:
 def add_user(part: Data) -> None:
     """Create a system user and add it to its groups."""
     name = part["name"]
-    if inspect_user(part, {}).get("state") == "absent":
+    if inspect_user(part, facts={}).get("state") == "absent":
         options = ["--system", "--user-group", "--home-dir", part["home"], "--shell", "/usr/sbin/nologin"]
         if part["uid"] and is_uid_free(part["uid"]):
             options += ["--uid", str(part["uid"])]
@@ -225,11 +229,12 @@ def apply_units(ledger: Ledger, member: str, units: list[Data], changed_paths: l
             # service that Holdfast does not manage.
             ledger["units"][part["name"]] = {"member": member}
             write_ledger(ledger)
+            # A unit that loads data may take any time to start, as long as it keeps making progress.
             limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
             ensure_running(ledger, part["name"], ledger["owed"].get(part["name"], "none"), limit)
         elif inspect_unit(part, {"units": unit_states([part["name"]])}):
             # The unit must not run, but it is running or could start.
-            run_checked(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], 90)
+            run_checked(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], STOP_TIMEOUT_S)
         emit_event(event="done", key=part["key"])
 
 
@@ -267,14 +272,15 @@ def run_unit_action(action: str, name: str, timeout_s: Limit) -> None:
     """Run a systemctl action on a unit. Raises HostError with the unit's last journal lines."""
     result = run(["systemctl", action, "--", name], timeout_s)
     if result.exit_code:
-        lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], 10).stdout
+        lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], JOURNAL_TIMEOUT_S).stdout
         raise HostError(f"systemctl {action} {name}: {result.stderr.strip()}\n{lines.rstrip()}")
 
 
 def run_step(part: Data) -> bool:
     """Run a step unless its check passes; afterwards the check must pass. Raises HostError.
 
-    Returns False if the step is deferred until the member has a full copy of its data.
+    The check is the command in ``unless``. Returns False if the step exits with EX_TEMPFAIL, which means that it must
+    wait until the member has a full copy of its data.
     """
     if not ask(part["unless"]).ok:
         emit_event(event="step", name=part["name"])
@@ -298,9 +304,9 @@ def run_step(part: Data) -> bool:
 
 
 def mark_once_part_done(part: Data) -> None:
-    """Record on this host that a `Once` part has already run. Such a command runs on only one host.
+    """Record on this host that the command of a `Once` part has been run. Raises HostError.
 
-    Raises HostError.
+    Such a command, for example a database migration, runs on one host on behalf of all.
     """
     run_checked(part["mark"])
     emit_event(event="done", key=part["key"])
@@ -309,19 +315,20 @@ def mark_once_part_done(part: Data) -> None:
 def remove_obsolete(ledger: Ledger, paths: list[str], units: list[str]) -> None:
     """Stop obsolete units, and remove obsolete files unless they have changed since Holdfast wrote them."""
     for name in units:
-        run(["systemctl", "disable", "--now", "--quiet", "--", name], 90)
+        run(["systemctl", "disable", "--now", "--quiet", "--", name], STOP_TIMEOUT_S)
         # A unit that exited with an error would count as failed until the next boot.
         run(["systemctl", "reset-failed", "--", name])
         ledger["units"].pop(name, None)
         emit_event(event="done", key=f"unit:{name}")
     for path in paths:
         entry = ledger["files"].get(path)
-        if files.digest_of(Path(path)) in ("", entry and entry["sha256"]):
+        digest = files.digest_of(Path(path))
+        if not digest or (entry and digest == entry["sha256"]):
             files.remove(Path(path))
             ledger["files"].pop(path, None)
             emit_event(event="done", key=f"file:{path}")
     if paths or units:
-        program.remove_loose_packages(paths)
+        program.remove_legacy_module_folders(paths)
         files.flush(*files.SYSTEM_FOLDERS)
         write_ledger(ledger)
         run(["systemctl", "daemon-reload"])

@@ -1,6 +1,6 @@
 """Find changes that an administrator has made to Debian and that would affect the engines.
 
-This module only reads. The preflight evaluates the results.
+This module only reads. The preflight (the check of a new server before it is set up) evaluates the results.
 """
 
 import pwd
@@ -20,13 +20,13 @@ _OPTIONAL_FOLDERS = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations:
     """Return the alterations that concern the units, packages and data of a cluster. Raises NoAnswerError."""
-    # Debian keeps an engine's folders and settings in a separate package.
+    # Debian keeps an engine's folders and settings in a separate package, such as postgresql-common.
     common_packages = {f"{name.partition('-')[0]}-common" for name in inspection.packages}
     packages = sorted({*inspection.packages, *common_packages} & installed)
-    assignments = ask(["systemctl", "show-environment"]).stdout + read_text_or_empty("/etc/environment")
+    variable_assignments = ask(["systemctl", "show-environment"]).stdout + read_text_or_empty("/etc/environment")
     return Alterations(
         overrides=tuple(find_overrides(inspection.units, Path("/etc/systemd"))),
-        environment=find_redirecting_variables(assignments),
+        environment=find_redirecting_variables(variable_assignments),
         limits=tuple(find_low_limits(ask(["systemctl", "show"]).stdout)),
         damaged_files=find_damaged_files(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
         shadowing_files=tuple(find_shadowing_files(Path("/usr"))),
@@ -49,12 +49,12 @@ def find_overrides(units: Collection[str], systemd_dir: Path) -> Iterator[str]:
         yield from sorted(str(path) for path in paths if not path.is_symlink())
 
 
-def find_redirecting_variables(assignments: str) -> tuple[str, ...]:
+def find_redirecting_variables(variable_assignments: str) -> tuple[str, ...]:
     """Return the names of variables that redirect a program's connections or libraries.
 
     Their values are left out, because they may be secret.
     """
-    names = re.findall(r"^(?:export )?((?i:https?|all)_(?i:proxy)|(?:LD_|PYTHON)\w+)=", assignments, re.M)
+    names = re.findall(r"^(?:export )?((?i:https?|all)_(?i:proxy)|(?:LD_|PYTHON)\w+)=", variable_assignments, re.M)
     return tuple(sorted(set(names)))
 
 
@@ -73,7 +73,7 @@ def find_damaged_files(dpkg_output: str) -> tuple[str, ...]:
 
 
 def find_shadowing_files(usr: Path) -> Iterator[str]:
-    """Yield the programs and Python modules in ``usr``/local that take precedence over those from Debian."""
+    """Yield the programs and Python modules in /usr/local that override Debian's. ``usr`` is the path of /usr."""
     for path in sorted(usr.glob("local/*bin/*")):
         debian_paths = (usr / folder / path.name for folder in ("bin", "sbin"))
         if any(debian_path.exists() and debian_path.resolve() != path.resolve() for debian_path in debian_paths):

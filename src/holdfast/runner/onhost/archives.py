@@ -15,8 +15,7 @@ from typing import IO
 from holdfast.host.errors import HostError
 from holdfast.host.files import open_path
 
-# The UID of the user nobody. Untrusted files and links are given to this user, so that Holdfast never follows
-# those links: it follows only links that belong to root.
+# The UID of the user "nobody", who owns untrusted files and links. Holdfast follows only links that root owns.
 NOBODY = 65534
 
 
@@ -34,7 +33,7 @@ def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
         yield file
 
 
-def extract_here(
+def extract_safely(
     archive: tarfile.TarFile,
     folder: Path,
     *more_archives: tarfile.TarFile,
@@ -52,8 +51,8 @@ def extract_here(
     folder.mkdir(parents=True, exist_ok=True)
     if any(folder.iterdir()):
         raise HostError(f"{folder.resolve()} is not empty, so nothing was unpacked")
-    sources = [(source, member) for source in (archive, *more_archives) for member in source.getmembers()]
-    members = [member for _, member in sources]
+    entries = [(source, member) for source in (archive, *more_archives) for member in source.getmembers()]
+    members = [member for _, member in entries]
     for member in members:
         if reason := _rejection_reason(member):
             raise HostError(f"{member.name!r} is not allowed in an archive: {reason}")
@@ -62,7 +61,7 @@ def extract_here(
         raise HostError(
             f"the archive needs {size_bytes / 1e9:.1f} GB unpacked, but only {free_bytes / 1e9:.1f} GB are free"
         )
-    for source, member in sources:
+    for source, member in entries:
         path = folder / member.name
         (path if member.isdir() else path.parent).mkdir(parents=True, exist_ok=True)
         if member.isfile():

@@ -57,8 +57,9 @@ def answer(request: Data) -> Data:
         keys, is_complete = find_readable_keys()
         results = {name: future.result() for name, future in futures.items()}
     lines = {name: result.stdout.splitlines() for name, result in results.items()}
-    # Newer versions of sshd print the names in mixed case.
-    ssh = {name.lower(): value for name, _, value in (line.partition(" ") for line in lines["ssh"]) if value}
+    ssh_settings = (line.partition(" ") for line in lines["ssh"])
+    # Newer versions of sshd print the names of settings in mixed case.
+    ssh = {name.lower(): value for name, _, value in ssh_settings if value}
     return {
         "failed": {name: result.failure for name, result in results.items() if result.exit_code},
         "listening": parse_listeners(lines["sockets"]),
@@ -79,11 +80,11 @@ def parse_listeners(sockets: list[str]) -> list[Data]:
     """Return the protocol, port and program of each non-loopback socket in the output of `ss`."""
     listeners = []
     for line in sockets:
-        kind, _, _, _, local, _, *users = line.split(maxsplit=6)
+        protocol, _state, _recv_queue, _send_queue, local, _peer, *processes = line.split(maxsplit=6)
         address, _, port = local.rpartition(":")
         if not address.startswith(("127.", "[::1]", "[::ffff:127.")) and not address.endswith("%lo"):
-            program = re.search(r'\(\("([^"]*)"', "".join(users))
-            listener = {"protocol": kind, "port": int(port), "program": program.group(1) if program else ""}
+            program = re.search(r'\(\("([^"]*)"', "".join(processes))
+            listener = {"protocol": protocol, "port": int(port), "program": program.group(1) if program else ""}
             if listener not in listeners:
                 listeners.append(listener)
     return listeners
@@ -102,7 +103,8 @@ def read_permissions(path: Path) -> Data:
 
 def find_readable_keys() -> tuple[list[str], bool]:
     """Return the world-readable private keys, and whether the search finished in time."""
-    deadline_s, keys = time.monotonic() + SEARCH_TIMEOUT_S, []
+    deadline_s = time.monotonic() + SEARCH_TIMEOUT_S
+    keys = []
     for path in find_readable_files():
         if KEY_FILE_NAME.search(path.name) and is_private_key(path):
             keys.append(str(path))
@@ -138,13 +140,14 @@ def list_login_accounts(key_files: list[str]) -> list[Data]:
     passwords = dict(line.split(":")[:2] for line in SHADOW.read_text().splitlines() if ":" in line)
     logins = []
     for user in pwd.getpwall():
-        if Path(user.pw_shell).name in NON_LOGIN_SHELLS and user.pw_uid:
+        is_superuser = user.pw_uid == 0
+        if Path(user.pw_shell).name in NON_LOGIN_SHELLS and not is_superuser:
             continue
         # Report only whether there is a password, and whether it is empty.
         password_hash = passwords.get(user.pw_name, "*")
         keys = [key for name in key_files for key in read_authorized_keys(authorized_keys_path(name, user))]
         has_password = not password_hash.startswith(("!", "*"))
-        if has_password or keys or not user.pw_uid:
+        if has_password or keys or is_superuser:
             credentials = {"password": has_password, "no_password": not password_hash, "keys": keys}
             logins.append({"user": user.pw_name, "uid": user.pw_uid} | credentials)
     return logins
@@ -195,7 +198,7 @@ def parse_packages(lines: list[str]) -> list[Data]:
     names = ("source", "source_version", "name", "version")
     rows = (line.split("\t") for line in lines)
     # The second letter of the status is "i" for an installed package.
-    return [dict(zip(names, row[1:], strict=True)) for row in rows if row[0][1:2] == "i"]
+    return [dict(zip(names, fields, strict=True)) for status, *fields in rows if status[1:2] == "i"]
 
 
 def apt_lists_time_s() -> float:

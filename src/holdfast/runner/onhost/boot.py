@@ -1,7 +1,8 @@
 """The program that ``python3 -c`` runs on a server: load the modules that a request carries, and answer it.
 
-A line of stdin has two fields, each compressed JSON in base64: the modules, and the arguments of `entry.main`. If the
-helper keeps running, the next line is the next request; otherwise the rest of stdin is input for the helper.
+A request is one line of stdin with two fields: the source code of the modules, and the arguments of `entry.main`.
+Each field is JSON, compressed and then encoded in base64. If the argument ``keep_running`` is true, the next line is
+the next request. Otherwise the rest of stdin is input data for this request.
 """
 
 import binascii
@@ -17,6 +18,7 @@ from types import CodeType, ModuleType
 
 # The cache is on tmpfs, so a full, read-only or hanging disk does not affect it.
 CACHE_FOLDER = Path("/run/holdfast-bytecode")
+# This file exists only on a server that Holdfast has set up.
 LEDGER = Path("/var/lib/holdfast/ledger.json")
 CHECKSUM_BYTES = 8
 
@@ -46,8 +48,8 @@ def main() -> None:
     """Answer the requests on stdin."""
     for line in sys.stdin.buffer:
         sources, arguments = (json.loads(zlib.decompress(binascii.a2b_base64(field))) for field in line.split())
-        # Imports create many objects that all stay in use. Collecting garbage among them is wasted time, and in a
-        # forked child it also copies their memory.
+        # Imports create many objects that all stay in use, so hide them from the garbage collector. Scanning them
+        # wastes time, and in a forked child it also triggers copy-on-write of their memory pages.
         gc.disable()
         for name, source in sources.items():
             if name not in sys.modules:

@@ -47,7 +47,7 @@ CHUNK_BYTES = 3 * 2**20
 # The shortest and longest pause between progress events. Sending an event fails if the operator has disconnected, so
 # the longest pause also limits how long a build continues after that.
 MIN_REPORT_INTERVAL_S, MAX_REPORT_INTERVAL_S = 0.5, 5.0
-# npm prints about 25 lines after the cause of an error.
+# How many of a failed command's last lines are shown. npm prints about 25 more lines after the cause of an error.
 ERROR_LINE_COUNT = 40
 SANDBOX_PROPERTIES = (
     *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "NoNewPrivileges=yes", "CapabilityBoundingSet="),
@@ -62,7 +62,8 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 def answer(request: Data) -> Data:
     """Build a release or its dependencies, and stream the results back. Raises HostError.
 
-    The request has the fields of a `Recipe`, and:
+    The request has the fields of a `Recipe`. Among them, ``install`` and ``finish`` are the shell commands that build
+    the dependencies and the release, and ``on_server`` means that they run outside the build root. It also has:
     - ``outputs``: what to build: "dependencies", "release" or both.
     - ``release_dir``, ``dependencies_dir``: the directories in which servers keep the release and its dependencies.
     - ``known_pieces``: the pieces of the release that need not be sent back.
@@ -96,7 +97,7 @@ def run_recipe(request: Data, source: IO[bytes]) -> None:
     if dependencies_dir and (unfinished_marker(dependencies_dir).exists() or not dependencies_dir.exists()):
         install_dependencies(root, dependencies_dir, request)
     if dependencies_dir and "dependencies" in request["outputs"]:
-        send_directory("dependencies", dependencies_dir, ())
+        send_directory("dependencies", dependencies_dir, excluded_names=())
     if "release" in request["outputs"]:
         build_release(root, dependencies_dir, request, source)
 
@@ -130,9 +131,9 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         ensure_packages(["mmdebstrap"])
         new_root = root.with_suffix(".new")
         codename = platform.freedesktop_os_release()["VERSION_CODENAME"]
-        folder = Path("/etc/apt")
+        apt_dir = Path("/etc/apt")
         # The pattern matches *.list and *.sources.
-        apt_sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
+        apt_sources = [apt_dir / "sources.list", *sorted((apt_dir / "sources.list.d").glob("*.[ls]*"))]
         apt_settings = run_checked(["apt-config", "dump"]).splitlines()
         mirror_settings = [line for line in apt_settings if "::Proxy" in line or "::Check-Valid-Until" in line]
         options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}"]
@@ -158,8 +159,8 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> N
     """Install the application's dependencies, completely or not at all. Raises HostError."""
     files.remove(dependencies_dir)
     oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
-    # Make room for the new set.
-    for old_dir in oldest_first[: -DEPENDENCIES_KEPT + 1]:
+    # Keep one set fewer than the limit, to make room for the new set.
+    for old_dir in oldest_first[: -(DEPENDENCIES_KEPT - 1)]:
         files.replace(unfinished_marker(old_dir), "")
         files.remove(old_dir)
         files.remove(unfinished_marker(old_dir))
@@ -235,13 +236,13 @@ def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Itera
         for piece in sorted(path_by_piece.keys() - set(known_pieces)):
             with files.temporary_folder(FOLDER) as piece_dir:
                 files.hard_link(piece_dir / piece, path_by_piece[piece])
-                send_directory(piece, piece_dir, ())
+                send_directory(piece, piece_dir, excluded_names=())
 
 
 def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
-    """Move a release's small files into bundles in ``folder``, and locate all the pieces. Raises HostError.
+    """Move a release's small files into bundles in ``folder``. Raises HostError.
 
-    For each bundle and large file, the result maps its path in the release to its current path on this server.
+    Returns all pieces (bundles and large files) as {path within the release: current path on this server}.
     """
     sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in check_build_output(release_dir)}
     piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
@@ -268,14 +269,16 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
             f"if it is harmless, remove it in the last build command: rm -r {PIECES}"
         )
     paths = sorted(Path(parent) / name for parent, _, names in os.walk(folder) for name in names)
-    entries = [(path, status) for path in paths if not stat.S_ISLNK((status := path.lstat()).st_mode)]
+    statuses = ((path, path.lstat()) for path in paths)
+    entries = [(path, status) for path, status in statuses if not stat.S_ISLNK(status.st_mode)]
     for path, status in entries:
         if not stat.S_ISREG(status.st_mode):
             problem = f"the build left {str(path.relative_to(folder))!r}, which is a pipe, socket or device"
             raise HostError(f"{problem}: remove it in the last build command")
     size_bytes, free_bytes = sum(status.st_size for _, status in entries), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
-        largest = str(max(entries, key=lambda entry: entry[1].st_size)[0].relative_to(folder))
+        largest_path, _ = max(entries, key=lambda entry: entry[1].st_size)
+        largest = str(largest_path.relative_to(folder))
         sizes = f"{size_bytes / 1e9:.1f} GB, but only {free_bytes / 1e9:.1f} GB are free"
         raise HostError(f"the build output needs {sizes}; the largest file is {largest!r}")
     return entries

@@ -26,6 +26,7 @@ from holdfast.runner.onhost.protocol import Data
 
 TIMEOUT_S = 30.0
 CONTENT = b"Written by holdfast backup check. You may delete it.\n"
+# A verdict, and the reason for it.
 Outcome = tuple[Verdict, str]
 CANARY_SURVIVED = (Verdict.PROTECTED, "the canary could be neither deleted nor overwritten")
 
@@ -71,7 +72,10 @@ class S3Object:
         """Send a request. Raises OSError, HTTPException, or HostError for any error other than denied access."""
         host, bucket = self.storage["endpoint"], self.storage["bucket"]
         is_virtual_hosted = host.endswith(".amazonaws.com") and "." not in bucket
-        host, path = (f"{bucket}.{host}", f"/{self.name}") if is_virtual_hosted else (host, f"/{bucket}/{self.name}")
+        if is_virtual_hosted:
+            host, path = f"{bucket}.{host}", f"/{self.name}"
+        else:
+            path = f"/{bucket}/{self.name}"
         query = f"versionId={quote(version, safe='')}" if version else ""
         headers = {"host": host} | ({"x-amz-bypass-governance-retention": "true"} if bypass_lock else {})
         if body:
@@ -81,12 +85,12 @@ class S3Object:
         # A private CA may lack extensions that Python requires by default. Accept it, as the backup engines do.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with closing(HTTPSConnection(host, timeout=TIMEOUT_S, context=tls)) as connection:
-            signed = self._sign_headers((method, path, query), headers, body)
+            signed = self._sign_headers(method, path, query, headers, body)
             connection.request(method, f"{path}?{query}" if query else path, body, signed)
             reply = connection.getresponse()
             response_text = reply.read(4096).decode(errors="replace")
         code = response_text.partition("<Code>")[2].partition("<")[0]
-        # MinIO reports the deletion of a locked version as an invalid request.
+        # MinIO refuses to delete a locked version with another code, and the text "WORM" (write once, read many).
         refused = code == "AccessDenied" or "WORM" in response_text
         allowed = reply.status < HTTPStatus.MULTIPLE_CHOICES
         if not allowed and not refused:
@@ -94,18 +98,23 @@ class S3Object:
         new_version = reply.getheader("x-amz-version-id", "null")
         return Reply(allowed, "" if new_version == "null" else new_version)
 
-    def _sign_headers(self, request: tuple[str, ...], headers: dict[str, str], body: bytes) -> dict[str, str]:
+    def _sign_headers(
+        self, method: str, path: str, query: str, headers: dict[str, str], body: bytes
+    ) -> dict[str, str]:
         """Return the headers, signed with AWS Signature Version 4."""
         now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
         headers = dict(sorted((headers | {"x-amz-date": now, "x-amz-content-sha256": digest}).items()))
         names, scope = ";".join(headers), f"{now[:8]}/{self.storage['region']}/s3/aws4_request"
-        canonical = "\n".join((*request, *map(":".join, headers.items()), "", names, digest))
-        text = "\n".join(("AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()))
+        header_lines = (f"{name}:{value}" for name, value in headers.items())
+        canonical_request = "\n".join((method, path, query, *header_lines, "", names, digest))
+        request_digest = hashlib.sha256(canonical_request.encode()).hexdigest()
+        string_to_sign = "\n".join(("AWS4-HMAC-SHA256", now, scope, request_digest))
         key = b"AWS4" + Path(f"{self.key_prefix}secret_key").read_bytes().strip()
-        for message in (*scope.split("/"), text):
+        for message in scope.split("/"):
             key = hmac.digest(key, message.encode(), "sha256")
+        signature = hmac.digest(key, string_to_sign.encode(), "sha256").hex()
         authorization = f"AWS4-HMAC-SHA256 Credential={self.storage['access_key']}/{scope}, SignedHeaders={names}"
-        return headers | {"authorization": f"{authorization}, Signature={key.hex()}"}
+        return headers | {"authorization": f"{authorization}, Signature={signature}"}
 
 
 def try_destroy_in_bucket(canary: S3Object) -> Outcome:

@@ -2,6 +2,7 @@
 
 import re
 import time
+from pathlib import Path
 
 from holdfast.host import certificates
 from holdfast.host.certificates import certificate_paths
@@ -21,7 +22,7 @@ def inspect_certificates(parts: list[Data]) -> dict[str, Data]:
 
     The state is {} if the certificate exists, has the right issuer, and stays valid for another ``renew_s`` seconds.
     """
-    valid_names = find_valid_certificates([part for part in parts if certificate_paths(part["name"])[0].is_file()])
+    valid_names = find_valid_certificates([part for part in parts if _certificate_path(part).is_file()])
     return {part["key"]: _certificate_state(part, valid_names) for part in parts}
 
 
@@ -32,13 +33,18 @@ def find_valid_certificates(parts: list[Data]) -> set[str]:
     """
     if not parts:
         return set()
-    paths = [str(certificate_paths(part["name"])[0]) for part in parts]
+    paths = [str(_certificate_path(part)) for part in parts]
     until_s = time.time() + max(part["renew_s"] for part in parts)
     # Each certificate is passed as its own trust anchor, so only its validity period is checked.
     trusted = [arg for path in paths for arg in ("-trusted", path)]
     result = ask(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *paths])
     output_lines = set(result.stdout.splitlines())
     return {part["name"] for part, path in zip(parts, paths, strict=True) if f"{path}: OK" in output_lines}
+
+
+def _certificate_path(part: Data) -> Path:
+    certificate, _issuer = certificate_paths(part["name"])
+    return certificate
 
 
 def _certificate_state(part: Data, valid_names: set[str]) -> Data:
@@ -61,7 +67,7 @@ def _certificate_state(part: Data, valid_names: set[str]) -> Data:
 def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
     """Install a new certificate and its issuer.
 
-    The issuer is written last, because `inspect_certificates` takes a matching issuer as proof of a complete install.
+    The issuer is written last, because `inspect_certificates` assumes that both files are new if the issuer matches.
     """
     certificate, issuer = certificate_paths(part["name"])
     make_folder(certificates.FOLDER, 0o700, 0, 0)
@@ -78,9 +84,8 @@ def fill_server_values(part: Data) -> str:
     """
     text: str = part["content"]
     for name in part.get("certificates", []):
-        text = text.replace(
-            f"@@{name}@@", local_host_lines(text) if name == OWN_NAMES else certificates.read_placeholder_value(name)
-        )
+        value = local_host_lines(text) if name == OWN_NAMES else certificates.read_placeholder_value(name)
+        text = text.replace(f"@@{name}@@", value)
     return text
 
 

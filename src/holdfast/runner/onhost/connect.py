@@ -15,6 +15,7 @@ OPEN, REFUSED, SILENT = "open", "refused", "silent"
 CONNECT_TIMEOUT_S = 2.5
 # Each socket is an open file, and the default limit for a process is 1024.
 BATCH_SIZE = 500
+# An address and a port.
 Target = tuple[str, int]
 
 
@@ -49,7 +50,9 @@ def _try_batch(targets: Sequence[Target], wait_s: float) -> dict[Target, str]:
                 sock, target = key.data
                 selector.unregister(sock)
                 outcomes[target] = _describe_errno(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
-        outcomes |= {key.data[1]: SILENT for key in selector.get_map().values()}
+        for key in selector.get_map().values():
+            _, target = key.data
+            outcomes[target] = SILENT
     return outcomes
 
 

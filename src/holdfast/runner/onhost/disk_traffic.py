@@ -1,9 +1,9 @@
-"""Measure the disk traffic of systemd units. It shows progress where an engine reports none."""
+"""Measure the disk traffic of systemd units, as a sign of progress for services that do not report any."""
 
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.runner.onhost.protocol import Data
 
 
 def answer(request: Data) -> Data:
-    """Return ``disk_bytes``: how much the requested ``units`` have read and written."""
+    """Return ``disk_bytes``: the number of bytes that the requested ``units`` have read and written."""
     return {"disk_bytes": measure_disk_bytes(request["units"])}

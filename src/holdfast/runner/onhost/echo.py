@@ -1,7 +1,8 @@
-"""Listen on the engines' ports during a preflight, and answer the queries that carry the preflight's token.
+"""The listening side of the network test in a preflight, the check of new servers before they are set up.
 
-A query is one line that consists of `VRRP_HEADER`, padding and the token. The reply names this host and the sender's
-address as seen here. A port is *hidden* if it must answer only the preflight, and not the engines on other hosts.
+This module listens on the ports that the cluster will use, and `reach.py` sends it queries. A query is one line that
+consists of `VRRP_HEADER`, padding and the preflight's random token. The reply names this host and the sender's
+address as seen here. A port is *hidden* if it must answer only the preflight, and not the services on other hosts.
 """
 
 import os
@@ -90,6 +91,7 @@ def _serve(selector: selectors.BaseSelector, token: bytes, host: str) -> set[str
 
 
 def _answer_datagram(sock: socket.socket, token: bytes, host: str) -> set[str]:
+    """Reply to one datagram and return a set with its sender's address; an empty set if it is not a query."""
     data, sender = sock.recvfrom(MAX_MESSAGE_BYTES)
     if not data.endswith(query_suffix(token)):
         return set()
@@ -99,7 +101,7 @@ def _answer_datagram(sock: socket.socket, token: bytes, host: str) -> set[str]:
 
 
 def _answer_stream(selector: selectors.BaseSelector, sock: socket.socket, token: bytes, host: str) -> None:
-    """Answer a complete query, and let the client close first; otherwise the port would stay busy for a minute."""
+    """Answer a complete query, and let the client close first, so that this port does not stay in TIME_WAIT."""
     source, data = selector.get_key(sock).data
     chunk = b""
     with suppress(OSError):

@@ -27,18 +27,20 @@ def main(request: Data, keep_running: bool) -> None:
         _answer(request)
         sys.exit()
     # A child process answers, so that no request inherits the priority, the user or the caches of another.
-    if not (child := os.fork()):
+    child_pid = os.fork()
+    if child_pid == 0:
         _answer(request)
-        # The operator waits for this exit, and Python's own shutdown would first copy most of the parent's memory.
+        # Skip Python's normal shutdown. It would delay the answer by touching, and thus copying, most memory pages.
         os._exit(0)
-    if code := os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]):
-        sys.exit(code)
+    _, wait_status = os.waitpid(child_pid, 0)
+    if exit_code := os.waitstatus_to_exitcode(wait_status):
+        sys.exit(exit_code)
     with contextlib.suppress(BrokenPipeError):
         os.write(sys.stdout.fileno(), b"\n")
 
 
 def _answer(request: Data) -> None:
-    """Call the module that the request names, and report any exception as a ``failed`` event."""
+    """Call the module named in the request's ``ask``, and report any exception as a ``failed`` event."""
     started_s = time.monotonic()
     if request["ask"] in LOW_PRIORITY_REQUESTS:
         lower_own_priority()

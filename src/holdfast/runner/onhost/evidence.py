@@ -32,7 +32,7 @@ def answer(request: Data) -> Data:
     for properties in units.values():
         properties["is_suspended"] = is_suspended(properties.get("MainPID") or "0")
     data_folders = {name: data_folders_of(properties) for name, properties in units.items()}
-    folders = {path: units[name].get("User") or "root" for name, paths in data_folders.items() for path in paths}
+    owners = {path: units[name].get("User") or "root" for name, paths in data_folders.items() for path in paths}
     return {
         "now_s": time.time(),
         "units": units,
@@ -40,7 +40,7 @@ def answer(request: Data) -> Data:
         "journals": {name: read_unit_journal(name) for name in request["units"]},
         "folders": {
             path: problems
-            for path, owner in (folders | request["folders"]).items()
+            for path, owner in (owners | request["folders"]).items()
             if (problems := find_folder_problems(Path(path), owner))
         },
         "closed_ports": find_closed_ports([(address, port) for address, port in request["ports"]]),
@@ -50,7 +50,7 @@ def answer(request: Data) -> Data:
 def is_suspended(pid: str) -> bool:
     """Return whether a process has been stopped by a signal such as SIGSTOP."""
     with suppress(OSError):
-        # The state follows the process name; see proc_pid_stat(5).
+        # The state follows the process name in parentheses. T and t mean stopped; see proc_pid_stat(5).
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
         return state in ("T", "t")
     return False
@@ -67,7 +67,7 @@ def read_unit_journal(unit: str) -> list[Data]:
     """Return a unit's last journal lines, including systemd's messages about the unit, oldest first."""
     argv = ["journalctl", "-q", "-u", unit, "-n", str(JOURNAL_LINES), "-o", "json"]
     fields = "--output-fields=MESSAGE,SYSLOG_IDENTIFIER,PRIORITY"
-    lines = run([*argv, fields], 5.0).stdout.splitlines()
+    lines = run([*argv, fields], timeout_s=5.0).stdout.splitlines()
     return [
         {
             "at_s": int(entry["__REALTIME_TIMESTAMP"]) / 1e6,
@@ -86,9 +86,11 @@ def find_folder_problems(path: Path, owner: str) -> Data:
     except OSError as error:
         return {"missing": error.strerror}
     problems: Data = {}
+    free_bytes = disk.f_bavail * disk.f_frsize
     # Some file systems report no inode counts.
-    if disk.f_bavail * disk.f_frsize < MIN_FREE_BYTES or (disk.f_files and disk.f_favail < MIN_FREE_INODES):
-        problems["full"] = disk.f_bavail * disk.f_frsize
+    lacks_inodes = disk.f_files > 0 and disk.f_favail < MIN_FREE_INODES
+    if free_bytes < MIN_FREE_BYTES or lacks_inodes:
+        problems["full"] = free_bytes
     if disk.f_flag & os.ST_RDONLY:
         problems["read_only"] = True
     if owner != "root" and (mismatch := find_wrong_owner(path, owner)):

@@ -32,7 +32,7 @@ CAPABILITIES = {12: "CAP_NET_ADMIN", 13: "CAP_NET_RAW", 21: "CAP_SYS_ADMIN"}
 UNITS = "/etc/systemd/system"
 MAX_FLUSHES, FLUSH_BUDGET_S = 15, 1.0
 ARP_PROBES, ARP_TIMEOUT_S = 3, 0.1
-NTP_TRIES, NTP_TIMEOUT_S = 3, 1.0
+NTP_PORT, NTP_TRIES, NTP_TIMEOUT_S = 123, 3, 1.0
 # An NTP version 4 client request (RFC 5905).
 _NTP_REQUEST = b"\x23" + bytes(39) + b"holdfast"
 # The default of Debian's chrony.
@@ -46,9 +46,10 @@ APT_LISTS_BYTES, APT_LISTS_INODES = 200 * 10**6, 100
 def answer(request: Data) -> Data:
     """Return the `PreflightFacts` that an `Inspection` asks for."""
     inspection = records.load(Inspection, request["inspection"])
+    # Give up quickly on a name server that does not answer.
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     is_container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
-    # Newer versions of sshd print the names in mixed case.
+    # Newer versions of sshd print the names of settings in mixed case.
     sshd_settings = ask(["sshd", "-T"]).stdout.lower()
     path_statuses = inspect_paths((*inspection.paths, *inspection.data_folders))
     # Measure first, before apt and the other checks keep the disk busy and use up memory.
@@ -66,7 +67,7 @@ def answer(request: Data) -> Data:
         facts = PreflightFacts(
             container=is_container,
             missing_capabilities=find_missing_capabilities(read_text_or_empty("/proc/self/status")),
-            in_user_namespace=read_text_or_empty("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
+            in_user_namespace=is_in_user_namespace(),
             memory_bytes=memory_bytes,
             available_bytes=available_bytes,
             paths=path_statuses,
@@ -97,6 +98,12 @@ def find_missing_capabilities(status: str) -> tuple[str, ...]:
     """Return the required capabilities that a process lacks, given the text of its status file."""
     effective = int(re.findall(r"CapEff:\s*(\w+)", status)[0], 16)
     return tuple(name for bit, name in CAPABILITIES.items() if not effective & (1 << bit))
+
+
+def is_in_user_namespace() -> bool:
+    """Return whether root here is mapped to another user outside, as in an unprivileged container."""
+    first_mapping = read_text_or_empty("/proc/self/uid_map").split()[:2]
+    return bool(first_mapping) and first_mapping != ["0", "0"]
 
 
 def read_memory() -> tuple[int, int]:
@@ -140,7 +147,8 @@ def _inspect_path(path: str, types: dict[Path, str]) -> PathStatus:
 
 def has_data(folder: str) -> bool:
     """Return whether a folder's subfolders hold files that belong to no package. Only 100 files are checked."""
-    paths = (f"{path}/{name}" for path, _, names in islice(os.walk(folder), 1, None) for name in names)
+    subfolders = islice(os.walk(folder), 1, None)
+    paths = (f"{path}/{name}" for path, _, names in subfolders for name in names)
     sample = list(islice(paths, 100))
     return bool(sample) and not ask(["dpkg-query", "--search", *sample]).ok
 
@@ -174,9 +182,9 @@ def check_time_servers(configured_servers: tuple[str, ...], is_container: bool) 
     skip this fallback.
     """
     with ThreadPoolExecutor(max_workers=8) as pool:
-        answers = dict(zip(configured_servers, pool.map(serves_time, configured_servers), strict=True))
+        answers = dict(zip(configured_servers, pool.map(is_serving_time, configured_servers), strict=True))
         fallback = () if is_container or any(answers.values()) else read_chrony_servers()
-        return answers | dict(zip(fallback, pool.map(serves_time, fallback), strict=True))
+        return answers | dict(zip(fallback, pool.map(is_serving_time, fallback), strict=True))
 
 
 def read_chrony_servers() -> tuple[str, ...]:
@@ -189,14 +197,14 @@ def read_chrony_servers() -> tuple[str, ...]:
     return servers if Path("/etc/chrony/chrony.conf").exists() else (*servers, DEFAULT_TIME_SERVER)
 
 
-def serves_time(server: str) -> bool:
+def is_serving_time(server: str) -> bool:
     """Return whether a time server answers and is synchronised. All addresses of a pool are queried."""
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        addresses = socket.gethostbyname_ex(server)[2]
+        _, _, addresses = socket.gethostbyname_ex(server)
         sock.settimeout(NTP_TIMEOUT_S * commands.measure_slowness())
         for _ in range(NTP_TRIES):
             for address in addresses:
-                sock.sendto(_NTP_REQUEST, (address, 123))
+                sock.sendto(_NTP_REQUEST, (address, NTP_PORT))
             with suppress(TimeoutError):
                 # The second byte is the stratum: 0 and 16 mean that the server has no valid time.
                 if b"\x01" <= sock.recv(512)[1:2] < b"\x10":
@@ -221,15 +229,17 @@ def find_arp_claimants(address: str) -> tuple[str, ...]:
     """Return the hardware addresses of other machines that answer ARP for an address."""
     prober, macs = ArpProber(address), set()
     for _ in range(ARP_PROBES):
-        prober.send_probe(0.0)
+        # The prober's timestamps are not needed here.
+        prober.send_probe(now_s=0.0)
         deadline_s = time.monotonic() + ARP_TIMEOUT_S
         while prober.fd and (remaining_s := deadline_s - time.monotonic()) > 0:
             if select.select([prober.fd], [], [], remaining_s)[0]:
-                prober.read_reply(0.0)
-        if report := prober.result(0.0):
+                prober.read_reply(now_s=0.0)
+        if report := prober.result(now_s=0.0):
             _, _, answering_macs = report
             macs.update(answering_macs)
-    return tuple(sorted(macs - {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}))
+    own_macs = {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}
+    return tuple(sorted(macs - own_macs))
 
 
 def parse_listening_ports(sockets: str) -> Iterator[Listener]:
@@ -253,8 +263,9 @@ def list_running_services() -> tuple[str, ...]:
     ufw counts as running if its configuration enables it, because its unit is active even when the firewall is off.
     """
     services = {*list_units("--type=service", "--state=running,activating")} - {"ufw.service"}
-    ufw = re.search(r"^ENABLED=yes", read_text_or_empty("/etc/ufw/ufw.conf"), re.MULTILINE)
-    return tuple(sorted(services | {"ufw.service"} if ufw else services))
+    if re.search(r"^ENABLED=yes", read_text_or_empty("/etc/ufw/ufw.conf"), re.MULTILINE):
+        services.add("ufw.service")
+    return tuple(sorted(services))
 
 
 def find_filtering_tables(ruleset: str) -> tuple[str, ...]:

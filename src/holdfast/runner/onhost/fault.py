@@ -7,8 +7,8 @@ The request's ``id`` names the fault, and its ``do`` selects one of two actions:
 - "heal" undoes the fault with the commands in the request's ``heal``, or, if there are none, with those that "inject"
   stored. The answer's ``by_switch`` tells whether the switch had already fired.
 
-Both answers give their duration in ``took_s``. `FAULTS_DIR` has one folder for each fault. Neither the folders nor
-the switches survive a reboot.
+For both actions, the answer's ``took_s`` is the duration. `FAULTS_DIR` has one folder for each fault. Neither the
+folders nor the switches survive a reboot.
 """
 
 import json
@@ -69,7 +69,7 @@ def folder_of(fault: str) -> Path:
 
 
 def arm(folder: Path, request: Data) -> None:
-    """Start the switch and wait until it is ready.
+    """Start the dead man's switch and wait until it is ready.
 
     Raises HostError on a timeout, or if the fault is already armed.
     """
@@ -150,5 +150,6 @@ def remove_old_faults() -> None:
     """Remove the folders of faults that were undone by their switches long ago."""
     for folder in FAULTS_DIR.glob("*"):
         fired = read_optional_json(folder / FIRED_FILE)
+        # ``complaints`` holds the errors of the undo commands, and ``at`` the Unix time at which the switch fired.
         if fired and not fired["complaints"] and time.time() - fired["at"] > FIRED_RETENTION_S:
             remove(folder)

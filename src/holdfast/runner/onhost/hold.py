@@ -21,8 +21,8 @@ PATCHING_MARKER = Path("/run/holdfast-patch/turn")
 def answer(request: Data) -> Data:
     """Take the lock for the request's ``owner``, and hold it until the heartbeats on standard input stop.
 
-    As soon as the lock is held, an answer is sent in which ``held`` is true. If the lock is not available, ``held``
-    is false and ``holder`` describes, as JSON, who is using the server.
+    As soon as the lock is held, an early answer is sent in which ``held`` is true. The return value always has
+    ``held`` false. If the lock was not available, its ``holder`` describes, as JSON, who is using the server.
 
     A task is a step that continues without the operator, so an interrupted command may have left one running. Until
     that task ends, only the same command may take the lock. The answer then describes the task in ``running_task``.

@@ -11,6 +11,7 @@ from holdfast.model.preflight import Identity, InterfaceInfo
 from holdfast.runner.onhost.processes import ask, run_checked
 from holdfast.runner.onhost.protocol import Data
 
+# Matches an nftables rule by which Holdfast fences another host, that is, blocks connections to its ports.
 _FENCING_RULE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comment "holdfast-')
 
 
@@ -19,10 +20,12 @@ def answer(_request: Data) -> Data:
     # ``instance`` must differ between any two running machines. Containers may share their kernel's boot ID, so the
     # inode of the network namespace is added.
     instance = f"{read_text_or_empty('/proc/sys/kernel/random/boot_id')} {Path('/proc/self/ns/net').stat().st_ino}"
+    # The fields are the key's type, the key and a comment.
+    host_key_fields = read_text_or_empty("/etc/ssh/ssh_host_ed25519_key.pub").split()
     identity = Identity(
         instance=instance,
         machine_id=read_text_or_empty("/etc/machine-id"),
-        host_key=" ".join(read_text_or_empty("/etc/ssh/ssh_host_ed25519_key.pub").split()[:2]),
+        host_key=" ".join(host_key_fields[:2]),
         hostname=socket.gethostname(),
         architecture=run_checked(["dpkg", "--print-architecture"]).strip(),
         interfaces=list_interfaces(),

@@ -1,4 +1,8 @@
-"""Compare the parts of a design with their state on a server. Read-only."""
+"""Compare the desired state of a server (the *design*) with its actual state. Read-only.
+
+A *part* is one item of the design, such as a package, file or unit. The *ledger* is the server's record of what
+Holdfast has installed.
+"""
 
 import hashlib
 import os
@@ -93,7 +97,8 @@ def inspect_part(part: Data, facts: Data) -> Data:
     Each of those functions leaves out the key ``state`` if the part is up to date. ``facts`` holds the data that
     all parts share, such as the installed packages.
 
-    A path that leads through an untrusted link counts as differing. `act.py` will refuse to change it.
+    A path that leads through a symbolic link which root does not own counts as differing. `act.py` will refuse to
+    change that path.
     """
     try:
         state: Data = INSPECTORS_BY_KIND[part["kind"]](part, facts)
@@ -128,18 +133,16 @@ def inspect_package(part: Data, facts: Data) -> Data:
     if part["name"] in facts["installing"]:
         return {"state": "differs", "reason": "its installation was interrupted"}
     autostart_units = facts["autostart_units"].get(part["name"], [])
-    return (
-        {"state": "differs", "reason": f"would start {', '.join(autostart_units)} beside Holdfast's units"}
-        if autostart_units
-        else {}
-    )
+    if autostart_units:
+        return {"state": "differs", "reason": f"would start {', '.join(autostart_units)} beside Holdfast's units"}
+    return {}
 
 
 def group_autostart_units(packages: list[Data], autostart_units: dict[str, list[str]]) -> dict[str, list[str]]:
     """Map each package in the design to those of its units that would start automatically.
 
-    Only packages that are marked ``masked`` are considered. Units that came with a dependency are assigned to the
-    first masked package.
+    Only packages that are marked ``masked`` are considered. A unit may belong to a package that was installed only as
+    a dependency, and is not in the design. Such a unit is reported under the first masked package.
     """
     masked_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
@@ -192,7 +195,8 @@ def inspect_file(part: Data, facts: Data) -> Data:
     placeholders = part.get("certificates", [])
     if any(name.rpartition(".")[0] in facts["reissued_certificates"] for name in placeholders):
         return {"state": "differs", "reason": "its certificate is reissued", "sha256": actual_digest}
-    if actual_digest == (text_digest(fill_server_values(part)) if placeholders else part["sha256"]):
+    expected_digest = text_digest(fill_server_values(part)) if placeholders else part["sha256"]
+    if actual_digest == expected_digest:
         return inspect_ownership(part, status) | {"sha256": actual_digest}
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
@@ -220,7 +224,7 @@ def differs_only_in_comments(part: Data, ledger: Ledger) -> bool:
 
 def inspect_archive(part: Data, facts: Data) -> Data:
     """Check that an archive is unpacked and still has its original files."""
-    return manifests.state_of(Path(part["path"]), part["beside"])
+    return manifests.state_of(Path(part["path"]), dependencies_dir=part["beside"])
 
 
 def inspect_link(part: Data, facts: Data) -> Data:
@@ -243,11 +247,9 @@ def inspect_unit(part: Data, facts: Data) -> Data:
         is_masked_or_absent = (
             properties.get("UnitFileState") == "masked" or properties.get("LoadState") == "not-found"
         )
-        return (
-            {}
-            if is_masked_or_absent and not is_active
-            else {"state": "differs", "reason": "is running" if is_active else "could start"}
-        )
+        if is_active:
+            return {"state": "differs", "reason": "is running"}
+        return {} if is_masked_or_absent else {"state": "differs", "reason": "could start"}
     if properties.get("LoadState") == "not-found":
         return {"state": "absent"}
     problems = [] if is_enabled else ["not enabled"]
@@ -258,11 +260,11 @@ def inspect_unit(part: Data, facts: Data) -> Data:
 
 
 def inspect_step(part: Data) -> Data:
-    """Run the check of a Step or Once part. Raises NoAnswerError."""
+    """Run a step's ``unless`` command, which succeeds if the step is already done. Raises NoAnswerError."""
     result = ask(part["unless"])
     if result.ok:
         return {}
-    # The program that checks is missing until the first apply installs it.
+    # The ``unless`` command does not exist until the first apply installs it.
     is_missing = not shutil.which(part["unless"][0], os.F_OK)
     reason = "not run yet" if is_missing else (result.stdout or result.stderr).strip()[:300]
     return {"state": "differs", "reason": reason or "not done yet"}

@@ -53,8 +53,8 @@ def find_damaged_files(folder: Path) -> list[str] | None:
     manifest = _read_json(_metadata_path(folder, "json"))
     if manifest is None:
         return None
-    # Take the signature before reading, so that a file that changes meanwhile is read again next time.
-    signature = _signature(folder, manifest)
+    # Hash the files' metadata before reading them, so that a file that changes meanwhile is read again next time.
+    signature = _hash_metadata(folder, manifest)
     cached_result = _read_json(_metadata_path(folder, "checked")) or {}
     if cached_result.get("signature") == signature:
         return list(cached_result["damaged"])
@@ -65,7 +65,7 @@ def find_damaged_files(folder: Path) -> list[str] | None:
 
 def mark_intact(folder: Path) -> None:
     """Record a directory as intact right after its manifest was made, so that the next check need not read it."""
-    _cache_result(folder, _signature(folder, _read_json(_metadata_path(folder, "json")) or {}), [])
+    _cache_result(folder, _hash_metadata(folder, _read_json(_metadata_path(folder, "json")) or {}), [])
 
 
 def _cache_result(folder: Path, signature: str, names: list[str]) -> None:
@@ -79,13 +79,12 @@ def _cache_result(folder: Path, signature: str, names: list[str]) -> None:
 def is_live(folder: Path) -> bool:
     """Return whether a directory is in use.
 
-    That is the case if it is the live release, or if the live release has links into it.
+    That is the case if it is the live release (the one that the application runs), or if that release links into it.
     """
     # The link to the live release is in the application's folder, two levels up.
     live_dirs = _link_targets(folder.parent.parent)
-    return folder in live_dirs or any(
-        folder == link_target.parent for target in live_dirs for link_target in _link_targets(target)
-    )
+    linked_paths = (path for live_dir in live_dirs for path in _link_targets(live_dir))
+    return folder in live_dirs or any(path.parent == folder for path in linked_paths)
 
 
 def find_missing_links(folder: Path, dependencies_dir: str) -> list[Path]:
@@ -95,14 +94,14 @@ def find_missing_links(folder: Path, dependencies_dir: str) -> list[Path]:
 
 
 def state_of(folder: Path, dependencies_dir: str) -> Data:
-    """Return an archive's state for a ``look`` request.
+    """Return whether an unpacked archive is absent or differs from its manifest, and why; {} if it is intact.
 
     ``dependencies_dir`` holds the unpacked dependencies, or is "". ``folder`` must link to all their subdirectories.
 
     ``live`` is true in the result if a service runs from the archive. A repair then restarts that service.
     """
     if not files.is_folder(folder):
-        return {"state": "absent"} | ({"reason": "it is gone", "live": True} if is_live(folder) else {})
+        return {"state": "absent", "reason": "it is gone", "live": True} if is_live(folder) else {"state": "absent"}
     names = find_damaged_files(folder)
     if names is None:
         return {"state": "differs", "reason": "its files were never checked", "unchecked": True}
@@ -148,7 +147,7 @@ def _describe_entry(path: Path) -> str:
         return ""
 
 
-def _signature(folder: Path, names: Iterable[str]) -> str:
+def _hash_metadata(folder: Path, names: Iterable[str]) -> str:
     """Return a hash that changes whenever the named files or their manifest change, or the machine reboots.
 
     It uses ctime, which no program can set back.

@@ -12,6 +12,7 @@ HOSTNAME_ADDRESS = "127.0.1.1"
 
 def local_host_lines(cluster_hosts: str) -> str:
     """Return the lines of ``/etc/hosts`` to keep in addition to the cluster's own lines, ``cluster_hosts``."""
+    # Once Holdfast has written /etc/hosts, the original entries are in its backup of that file.
     source = FORMER_HOSTS if str(HOSTS) in read_ledger()["files"] else HOSTS
     former_hosts = source.read_text(errors="replace") if source.is_file() else ""
     return "\n".join(merge_host_lines(cluster_hosts, former_hosts, socket.gethostname()))
@@ -29,14 +30,10 @@ def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> li
         for address, names in parse_hosts(former_hosts)
     ]
     known_names = cluster_names.union(*(names for _, names in retained_entries))
-    missing_names = [
-        name for name in dict.fromkeys((hostname, hostname.partition(".")[0])) if name and name not in known_names
-    ]
-    return [
-        " ".join((address, *names))
-        for address, names in (*retained_entries, (HOSTNAME_ADDRESS, missing_names))
-        if names
-    ]
+    short_hostname = hostname.partition(".")[0]
+    missing_names = [name for name in dict.fromkeys((hostname, short_hostname)) if name and name not in known_names]
+    entries = [*retained_entries, (HOSTNAME_ADDRESS, missing_names)]
+    return [" ".join((address, *names)) for address, names in entries if names]
 
 
 def parse_hosts(text: str) -> list[tuple[str, list[str]]]:

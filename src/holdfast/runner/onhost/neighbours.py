@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.runner.onhost.processes import run
 
+# The EtherType of ARP.
 _ARP = 0x0806
 _REQUEST, _REPLY = 1, 2
 _BROADCAST = b"\xff" * 6
@@ -77,11 +78,11 @@ class ArpProber:
         """Return [probe time, last reply time, MACs that have the address], or None if no probe could be sent."""
         if self._socket is None:
             return None
-        # Without replies, use the current time: silence is only certain once the wait is over.
+        # If nobody has replied, report the current time: only now is it known that no machine has the address.
         return [self._asked_s, self._answered_s if self._macs else now_s, sorted(self._macs)]
 
     def _open(self) -> None:
-        interface = interface_to(self._address)
+        interface = find_interface_towards(self._address)
         if interface is None:
             return
         name, self._mac = interface
@@ -109,15 +110,15 @@ def parse_reply_sender(frame: bytes, mac: bytes, address: bytes) -> bytes:
     if len(frame) < _ARP_FRAME.size:
         return b""
     fields = _ARP_FRAME.unpack(frame[: _ARP_FRAME.size])
-    target, kind, operation, sender, claimed = fields[0], fields[2], fields[7], fields[8], fields[9]
-    is_our_reply = target == mac and kind == _ARP and operation == _REPLY and claimed == address
-    return bytes(sender) if is_our_reply else b""
+    destination_mac, _source_mac, ether_type, *_, operation, sender_mac, sender_ip, _target_mac, _target_ip = fields
+    is_our_reply = destination_mac == mac and ether_type == _ARP and operation == _REPLY and sender_ip == address
+    return bytes(sender_mac) if is_our_reply else b""
 
 
-def interface_to(address: str) -> tuple[str, bytes] | None:
+def find_interface_towards(address: str) -> tuple[str, bytes] | None:
     """Return the name and MAC address of the interface on the same network as ``address``."""
     target = ipaddress.IPv4Address(address)
-    for interface in json.loads(run(["ip", "-json", "-4", "address"], 5.0).stdout or "[]"):
+    for interface in json.loads(run(["ip", "-json", "-4", "address"], timeout_s=5.0).stdout or "[]"):
         for address_info in interface.get("addr_info", []):
             network = ipaddress.IPv4Interface(f"{address_info['local']}/{address_info['prefixlen']}").network
             if network.prefixlen < 32 and target in network:

@@ -1,10 +1,10 @@
-"""Run probes on a server in parallel."""
+"""Run health probes on a server in parallel."""
 
 from holdfast.host.probe_runner import MAX_PARALLEL_PROBES, run_probes
 from holdfast.runner.onhost.protocol import Data
 
 
 def answer(request: Data) -> Data:
-    """Run probes and return their answers by key."""
+    """Run the request's ``probes``, and return the output of each under that probe's key."""
     max_parallel = request.get("max_parallel", MAX_PARALLEL_PROBES)
     return run_probes(request["probes"], scale_timeout=True, max_parallel=max_parallel)

@@ -1,4 +1,7 @@
-"""Install packages without letting their services start. Waits for apt's locks if necessary."""
+"""Install packages without letting their services start. Waits for apt's locks if necessary.
+
+The *ledger* is the server's record of what Holdfast has installed.
+"""
 
 import fcntl
 import os
@@ -27,6 +30,7 @@ LOCKS = (
 APT_LISTS = Path("/var/lib/apt/lists")
 # The timeout is long, because a new server's first automatic update holds the locks for minutes.
 LOCK_TIMEOUT_S, LOCK_POLL_S = 600.0, 1.0
+INSTALL_TIMEOUT_S, STOP_TIMEOUT_S = 1200, 90
 _LOCKED = re.compile("Could not get lock|frontend lock was locked|is locked by another")
 # The layout of struct flock; see fcntl(2).
 _FLOCK = "@hhqqi0q"
@@ -57,8 +61,8 @@ def install_missing(ledger: Ledger, parts: list[Data]) -> None:
     """Install packages, recording them in the ledger first for `repair_installation`. Raises HostError."""
     names = {part["name"] for part in parts}
     record_installing(ledger, names)
-    run_apt([*_APT, "update"], 300)
-    finish_interrupted()
+    run_apt([*_APT, "update"], timeout_s=300)
+    finish_interrupted_install()
     emit_event(event="note", text=f"installing {len(parts)} packages")
     if unmasked_names := {part["name"] for part in parts if not part["masked"]}:
         record_installing(ledger, names | simulate_install(unmasked_names))
@@ -78,26 +82,28 @@ def repair_installation(ledger: Ledger) -> None:
     write. A package may therefore count as installed but have empty files.
     """
     emit_event(event="note", text="a package installation was interrupted: repeating it")
-    run_apt([*_APT, "clean"], 60)
+    run_apt([*_APT, "clean"], timeout_s=60)
     for path in APT_LISTS.glob("*_*"):
         files.discard(path)
-    run_apt([*_APT, "update"], 300)
-    finish_interrupted()
+    run_apt([*_APT, "update"], timeout_s=300)
+    finish_interrupted_install()
     if to_reinstall := sorted(installed_packages().intersection(ledger["installing"])):
-        run_apt([*_APT, *_INSTALL, "--reinstall", "--", *to_reinstall], 1200)
+        run_apt([*_APT, *_INSTALL, "--reinstall", "--", *to_reinstall], INSTALL_TIMEOUT_S)
     flush_installation(ledger)
 
 
-def finish_interrupted() -> None:
+def finish_interrupted_install() -> None:
     """Finish an interrupted installation, whichever program began it. Raises HostError."""
     # dpkg fails if a dependency is not fully unpacked yet; apt repairs that below.
     with suppress(HostError):
-        run_apt(["dpkg", "--configure", "-a", "--force-confold"], 600)
+        run_apt(["dpkg", "--configure", "-a", "--force-confold"], timeout_s=600)
     statuses = run_checked(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
     if re.search(r"^install \S+ (half-\w+|unpacked) ", statuses, re.MULTILINE):
         # apt treats a half-installed package as installed, unless it is asked to reinstall the package.
         half_installed = re.findall(r"^install \S+ half-installed (\S+)$", statuses, re.MULTILINE)
-        run_apt([*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half_installed], 1200)
+        run_apt(
+            [*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half_installed], INSTALL_TIMEOUT_S
+        )
 
 
 def record_installing(ledger: Ledger, names: Iterable[str]) -> None:
@@ -117,12 +123,12 @@ def flush_installation(ledger: Ledger) -> None:
 
 def install_with_apt(names: Iterable[str]) -> None:
     """Install packages with a single apt command."""
-    run_apt([*_APT, *_INSTALL, "--", *sorted(names)], 1200)
+    run_apt([*_APT, *_INSTALL, "--", *sorted(names)], INSTALL_TIMEOUT_S)
 
 
 def simulate_install(names: Iterable[str]) -> set[str]:
     """Return the packages that installing ``names`` would add, including dependencies."""
-    stdout = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], 60)
+    stdout = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], timeout_s=60)
     # apt prints "Inst NAME (VERSION …)" for a new package, and "Inst NAME [OLD] (VERSION …)" for an update.
     return set(re.findall(r"^Inst (\S+) \(", stdout, re.MULTILINE))
 
@@ -132,7 +138,7 @@ def mask_package_units(ledger: Ledger) -> None:
     units = sorted(unit for package_units in find_autostart_units(ledger).values() for unit in package_units)
     if not units:
         return
-    run_checked(["systemctl", "mask", "--now", "--quiet", "--", *units], 90)
+    run_checked(["systemctl", "mask", "--now", "--quiet", "--", *units], STOP_TIMEOUT_S)
     run(["systemctl", "reset-failed", "--", *units])
     emit_event(event="note", text=f"masked units: {', '.join(units)}")
 
@@ -144,7 +150,8 @@ def run_apt(argv: list[str], timeout_s: float) -> str:
     """
     reported_holder = "another process"
     for _ in polls(LOCK_TIMEOUT_S, LOCK_POLL_S):
-        if not (holder := next(filter(None, map(find_lock_holder, LOCKS)), "")):
+        holder = find_apt_lock_holder()
+        if not holder:
             result = run(argv, timeout_s)
             # Another process may have taken the lock since the check.
             if result.ok or not _LOCKED.search(result.stderr):
@@ -155,6 +162,11 @@ def run_apt(argv: list[str], timeout_s: float) -> str:
     raise HostError(
         f"apt is still in use by {reported_holder} after {LOCK_TIMEOUT_S:.0f} s; try again when it has finished"
     )
+
+
+def find_apt_lock_holder() -> str:
+    """Return the command line and PID of a process that holds one of `LOCKS`, or "" if all are free."""
+    return next(filter(None, map(find_lock_holder, LOCKS)), "")
 
 
 def find_lock_holder(lock_path: str) -> str:

@@ -1,6 +1,6 @@
 """Pieces: the parts of a large directory that are transferred separately, and only when they have changed.
 
-A piece is a large file, or a bundle of small ones in a plain tar archive. It is named by its content.
+A piece is a large file, or a bundle of small ones in a plain tar archive. Its name is the hash of its content.
 """
 
 import re
@@ -16,7 +16,10 @@ PIECES = ".pieces"
 PIECE_NAME_PATTERN = re.compile("[0-9a-f]{64}x?")
 # The folder of a release that holds its bundles.
 BUNDLES = ".bundles/"
-LARGE_BYTES, BUNDLE_BYTES = 2**20, 16 * 2**20
+# A file of at least this size is a piece of its own.
+LARGE_BYTES = 2**20
+# The target size of a bundle.
+BUNDLE_BYTES = 16 * 2**20
 
 
 def piece_name(digest: str, mode: int) -> str:
@@ -30,7 +33,7 @@ def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
     The result is empty if all small files together are smaller than one bundle.
 
     The files of a directory go into the same bundle, so a change within one directory changes only one bundle. If a
-    directory is larger than a bundle, as a shop's images may be, its files are spread over the bundles one by one.
+    directory is larger than a bundle, such as a folder of product images, each of its files is assigned separately.
     """
     small_files = sorted(name for name, size in sizes_bytes.items() if size < LARGE_BYTES)
     folder_bytes = Counter[str]()

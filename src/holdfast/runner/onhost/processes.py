@@ -32,13 +32,17 @@ def lower_own_priority() -> None:
         # Fails if this process already leads its own session, as it does under SSH.
         os.setsid()
     with suppress(OSError):
-        os.setpriority(os.PRIO_PROCESS, 0, max(READ_ONLY_NICE, os.getpriority(os.PRIO_PROCESS, 0)))
+        current_nice = os.getpriority(os.PRIO_PROCESS, 0)
+        os.setpriority(os.PRIO_PROCESS, 0, max(READ_ONLY_NICE, current_nice))
         if os.getsid(0) == os.getpid():
             Path("/proc/self/autogroup").write_text(str(READ_ONLY_NICE))
 
 
 def run(argv: Argv, timeout_s: commands.Limit = 60.0) -> Result:
-    """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``."""
+    """Run a command as `commands.run` does, and return its result with Unix line endings.
+
+    If the command fails, the error message names it by the first four words of ``argv``.
+    """
     env = os.environ | commands.NO_BUS_TIMEOUT
     result = commands.run(argv, timeout_s, scale_timeout=True, env=env, process_group=0)
     return result.as_text()._replace(program=" ".join(map(str, argv[:4])))

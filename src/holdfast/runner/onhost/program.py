@@ -22,8 +22,8 @@ VERSIONS = "versions"
 def inspect_program(part: Data, facts: Data) -> Data:
     """Check that ``current`` links to the wanted version, with all its files intact and compiled for this Python.
 
-    The result has the key ``sha256`` only if the files are intact. The plan compares that value with the ledger to
-    detect drift.
+    The result has the key ``sha256`` only if the files are intact. `runner/plan.py` compares that value with the one
+    recorded at installation, to detect changes made outside Holdfast.
     """
     link = Path(part["path"])
     if not link.is_symlink() or not link.is_dir():
@@ -35,7 +35,8 @@ def inspect_program(part: Data, facts: Data) -> Data:
     if damaged_names:
         return {"state": "differs", "reason": manifests.describe_damage(damaged_names)}
     state = {"sha256": files.digest_of(link)}
-    if folder.name.partition("-")[0] != part["digest"]:
+    installed_digest = folder.name.partition("-")[0]
+    if installed_digest != part["digest"]:
         return state | {"state": "differs", "reason": "content"}
     # Another Python version ignores the bytecode and compiles the sources at every start, which is slow.
     if not _bytecode_path(folder / "holdfast/__init__.py").exists():
@@ -54,7 +55,7 @@ def write_version(part: Data) -> Path:
             path = temp_dir / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(source.encode())
-            py_compile.compile(str(path), str(_bytecode_path(path)), str(folder / name), doraise=True)
+            py_compile.compile(str(path), cfile=str(_bytecode_path(path)), dfile=str(folder / name), doraise=True)
         # Every service's user must be able to read the program, whatever root's umask is.
         for path in (*temp_dir.rglob("*"), temp_dir):
             path.chmod(0o755 if path.is_dir() else 0o644)
@@ -80,7 +81,7 @@ def prune_versions(current_folder: Path, previous_name: str) -> None:
             manifests.remove_manifest(folder)
 
 
-def remove_loose_packages(removed_paths: Iterable[str]) -> None:
+def remove_legacy_module_folders(removed_paths: Iterable[str]) -> None:
     """Remove the folders in which Holdfast 1.0 kept Python modules, once those modules have been removed."""
     modules = [path for path in map(Path, removed_paths) if path.suffix == ".py"]
     folders = {folder for path in modules for folder in path.parents if LIBRARY in folder.parents}

@@ -1,4 +1,4 @@
-"""The protocol from a server to the operator's side (`runner/agent.py`): one JSON object per line."""
+"""Send events from a server to the operator's computer, one JSON object per line. `runner/agent.py` reads them."""
 
 import json
 import sys
@@ -8,6 +8,6 @@ Data = dict[str, Any]
 
 
 def emit_event(**event: object) -> None:
-    """Send one event to the operator's side."""
+    """Send one event to the operator's computer."""
     sys.stdout.write(json.dumps(event) + "\n")
     sys.stdout.flush()

@@ -1,6 +1,7 @@
-"""Test the network paths to other hosts during a preflight. Runs on a server or on the operator's computer.
+"""Test the network paths to new servers before they are set up (the *preflight*).
 
-On those hosts, the module `echo` listens on the ports under test and replies to each query.
+This module runs on a server or on the operator's computer. On each target host, the module `echo` listens on the
+ports under test and replies to each query.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ from holdfast.runner.onhost.echo import MAX_MESSAGE_BYTES, VRRP_HEADER, open_soc
 from holdfast.runner.onhost.protocol import Data
 
 NO_ANSWER = "no answer"
-# Only a blocked path uses up all tries. Slow hosts get a longer timeout.
+# Only a blocked path uses up all tries. The timeout is multiplied by the request's ``slowness`` for slow hosts.
 TRY_TIMEOUT_S, TRIES = 1.0, 6
 # Every target under test needs a file descriptor.
 MAX_PARALLEL_TARGETS = 300
@@ -27,9 +28,14 @@ MAX_PARALLEL_TARGETS = 300
 USUAL_MTUS = (8950, 1500, 1480, 1460, 1450, 1420, 1400, 1380, 1350, 1300, 1280, 1200, 1000, 576)
 # Round trips are timed until one of these limits is reached: samples, lost packets or total time.
 MAX_SAMPLES, MAX_LOSSES, MAX_SAMPLING_S = 30, 3, 0.5
+# The size of a packet's headers, including the IP header.
 _HEADER_BYTES = {"tcp": 40, "udp": 28, "vrrp": 20}
-# Constants from Linux's headers, and the offset of the retransmission counter in struct tcp_info.
-_IP_MTU, _IP_TRANSPARENT, _TCP_INFO, _TOTAL_RETRANS = 14, 19, 11, slice(100, 104)
+# The largest TCP segment size that Linux accepts.
+_MAX_SEGMENT_BYTES = 2**15 - 1
+# Constants from Linux's headers.
+_IP_MTU, _IP_TRANSPARENT, _TCP_INFO = 14, 19, 11
+# The position of the retransmission counter in struct tcp_info.
+_TOTAL_RETRANS = slice(100, 104)
 
 
 def answer(request: Data) -> Data:
@@ -58,11 +64,13 @@ class Prober:
     async def test_paths(self, targets: Sequence[Target]) -> Connectivity:
         """Try every target, then measure the route to each host that answered."""
         echoes = await self.collect_echoes(targets)
-        # Measure each route over TCP if possible, because the cluster's data travels that way. TCP targets are sorted
-        # last, so they overwrite the other targets of their host in the dictionary.
-        sorted_echoes = sorted(echoes, key=lambda pair: pair[0].protocol == "tcp")
-        responding_targets = (target for target, echo in sorted_echoes if echo.host == target.host)
-        targets_by_host = {target.host: target for target in responding_targets if target.protocol != "vrrp"}
+        targets_by_host = {}
+        # Measure each route over TCP if possible, because the cluster's data travels that way. A TCP target therefore
+        # replaces the UDP target of its host.
+        for protocol in ("udp", "tcp"):
+            for target, echo in echoes:
+                if target.protocol == protocol and echo.host == target.host:
+                    targets_by_host[target.host] = target
         return Connectivity(echoes, tuple(await asyncio.gather(*map(self.measure_route, targets_by_host.values()))))
 
     async def collect_echoes(self, targets: Sequence[Target]) -> tuple[tuple[Target, Echo], ...]:
@@ -112,8 +120,9 @@ class Prober:
         try:
             with open_socket(target.protocol) as sock:
                 payload_bytes = size_bytes - _HEADER_BYTES[target.protocol]
-                if is_sized_segment := size_bytes and target.protocol == "tcp":
-                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, min(payload_bytes, 2**15 - 1))
+                is_sized_segment = size_bytes and target.protocol == "tcp"
+                if is_sized_segment:
+                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, min(payload_bytes, _MAX_SEGMENT_BYTES))
                 await self._connect(sock, target)
                 # Send exactly one full segment. The kernel would merge several into one large packet, which virtual
                 # interfaces pass regardless of the MTU.
@@ -161,7 +170,8 @@ def _has_retransmitted(sock: socket.socket) -> bool:
     # The operator's computer may not run Linux.
     if sock.type != socket.SOCK_STREAM or sys.platform != "linux":
         return False
-    return any(sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTAL_RETRANS.stop)[_TOTAL_RETRANS])
+    tcp_info = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTAL_RETRANS.stop)
+    return int.from_bytes(tcp_info[_TOTAL_RETRANS], sys.byteorder) > 0
 
 
 def _route_mtu(address: str) -> int:

@@ -1,4 +1,7 @@
-"""Stop a member permanently, or remove everything that a server's ledger lists."""
+"""Stop a member (one component on this host) permanently, or remove Holdfast from the whole server.
+
+The *ledger* is the server's record of what Holdfast has installed. Its ``vault`` identifies the server's cluster.
+"""
 
 from pathlib import Path
 
@@ -14,7 +17,7 @@ from holdfast.runner.onhost.turn import exclusive_change
 
 # Programs, releases and cached bytecode: everything in these folders belongs to Holdfast.
 OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"), CACHE_FOLDER)
-# A database flushes its buffers before it exits.
+# The timeout is long, because a database flushes its buffers before it exits.
 STOP_TIMEOUT_S = 900
 
 
@@ -79,9 +82,8 @@ def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[s
     """
     units = members_by_unit(ledger)
     stop_units(ledger, [name for name in units if units[name] not in system_members])
-    stop_units(
-        ledger, [name for name in units if units[name] in system_members and UNIT_FILES + name in ledger["files"]]
-    )
+    system_units = [name for name in units if units[name] in system_members]
+    stop_units(ledger, [name for name in system_units if UNIT_FILES + name in ledger["files"]])
     drop_nft_tables()
     modified = [
         path for path, entry in ledger["files"].items() if not restore_original_file(Path(path), entry["sha256"])
@@ -99,7 +101,9 @@ def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[s
 
 def drop_nft_tables() -> None:
     """Delete Holdfast's nftables tables. Stopping the units is not enough, because some tables outlive their unit."""
-    for fields in map(str.split, ask(["nft", "list", "tables"]).stdout.splitlines()):
+    for line in ask(["nft", "list", "tables"]).stdout.splitlines():
+        # A line has the form "table FAMILY NAME".
+        fields = line.split()
         if fields[-1].partition("_")[0] == "holdfast":
             run_checked(["nft", "delete", *fields])
 

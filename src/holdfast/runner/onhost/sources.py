@@ -8,7 +8,7 @@ from pathlib import Path
 
 from holdfast.host.commands import Result
 from holdfast.model.preflight import PackageState
-from holdfast.runner.onhost.packages import LOCKS, find_lock_holder
+from holdfast.runner.onhost.packages import find_apt_lock_holder
 from holdfast.runner.onhost.processes import run
 
 APT_TIMEOUT_S = 120.0
@@ -38,7 +38,7 @@ def examine_packages(missing_packages: tuple[str, ...], folder: str) -> PackageS
     state = PackageState(
         missing_packages,
         unfinished=find_unfinished_packages(),
-        locked_by=next(filter(None, map(find_lock_holder, LOCKS)), ""),
+        locked_by=find_apt_lock_holder(),
     )
     if not folder:
         return state
@@ -47,7 +47,7 @@ def examine_packages(missing_packages: tuple[str, ...], folder: str) -> PackageS
 
 
 def _query_apt(state: PackageState, folder: Path) -> PackageState:
-    # apt downloads as a separate user.
+    # apt downloads as the user _apt, who must be able to enter these folders.
     folder.chmod(0o755)
     (folder / "lists/partial").mkdir(parents=True)
     (folder / "lists").chmod(0o755)
@@ -95,16 +95,19 @@ def parse_source_errors(stderr: str) -> tuple[str, ...]:
 def explain_install_failure(install: Result) -> str:
     """Return in one line why packages cannot be installed."""
     unmet = re.findall(r"^ (\S+ : .*)", install.stdout, re.MULTILINE)
-    return "; ".join((unmet or parse_source_errors(install.stderr) or [install.failure])[:3])
+    reasons = unmet or parse_source_errors(install.stderr) or [install.failure]
+    return "; ".join(reasons[:3])
 
 
 def find_unfinished_packages() -> tuple[str, ...]:
     """Return the packages that dpkg has left half installed.
 
-    The result completes the message "dpkg has not finished …". It is therefore ("its journal",) if no package is
-    half installed, but dpkg has yet to replay its journal.
+    If there are none, but dpkg has yet to replay its journal, the result is ("its journal",). The caller inserts the
+    result into the message "dpkg has not finished …".
     """
     statuses = run(["dpkg-query", "--show", "--showformat=${Status} ${Package}\n"]).stdout
     half_installed = re.findall(r"^\S+ \S+ (?:half-\w+|unpacked|triggers-\w+) (\S+)$", statuses, re.MULTILINE)
     has_journal = any(path.name.isdigit() for path in Path("/var/lib/dpkg/updates").glob("*"))
-    return tuple(half_installed) or (("its journal",) if has_journal else ())
+    if has_journal and not half_installed:
+        return ("its journal",)
+    return tuple(half_installed)

@@ -1,4 +1,7 @@
-"""A server's copy of the cluster's state, kept for operators. Its files are encrypted with the recovery key."""
+"""Read and update a server's copy of the cluster's state: its secrets, releases and history.
+
+The files are encrypted with the recovery key. Operators fetch them to manage the cluster from another computer.
+"""
 
 import base64
 import os
@@ -23,8 +26,8 @@ def answer(request: Data) -> Data:
 
     With ``private``, the folder is first made inaccessible to other users.
     """
-    # Leave the folder alone if only its owner and group have access. This host's backup service still needs the
-    # group's access while an apply moves the backups to another host.
+    # Do not change a folder that only its owner and group can access. Mode 0700 would lock out this host's backup
+    # service, which still reads the folder through its group while an apply moves the backups to another host.
     if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & stat.S_IRWXO):
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "file_to_store" in request:
@@ -43,11 +46,12 @@ def answer(request: Data) -> Data:
 def store_files(files: Data, names: list[str], stamp: Data) -> Data:
     """Switch to a new state if all of its files are here; otherwise return the names of the ``missing`` ones.
 
-    ``names`` lists all files of the new state. ``files`` has those that came with this request, in base64. The others
-    are uploaded beforehand, with ``file_to_store``.
+    ``names`` lists all files of the new state. ``files`` maps the names of those that came with this request to their
+    content in base64. The others must have been uploaded by earlier requests, with ``file_to_store``.
 
-    ``files`` is written last, because it refers to the uploaded files. So an interrupted update leaves the previous
-    state intact. Then ``stamp`` is recorded in the ledger, and the files of older states are removed.
+    The files of this request refer to the uploaded ones, and are written only when all of those are present. An
+    interrupted update thus leaves the previous state intact. Finally, ``stamp`` is recorded as the state's version,
+    and the files of older states are removed.
     """
     stored = {path.name: path for path in FOLDER.glob("*")}
     missing = sorted(set(names) - set(stored) - set(files))

@@ -16,19 +16,19 @@ COPY_TIMEOUT_S = 600.0
 def answer(request: Data) -> Data:
     """Run ``argv``, which downloads files into the folder ``target``, and return those files by name, in base64.
 
-    The command needs the Debian ``package`` and the temporary ``files``, so these are put in place first.
-    Only the package remains on the server afterwards. Raises HostError.
+    First, the Debian ``package`` that provides the command is installed, and the temporary ``files`` that it reads
+    (a mapping of path to content) are written. Only the package remains on the server afterwards. Raises HostError.
     """
     install(read_ledger(), [{"key": "package:", "name": request["package"], "masked": False}])
     target = Path(request["target"])
-    folder = target.parent
-    remove(folder)
+    work_dir = target.parent
+    remove(work_dir)
     try:
-        make_folder(folder, 0o700, os.geteuid(), os.getegid())
+        make_folder(work_dir, 0o700, os.geteuid(), os.getegid())
         make_folder(target, 0o700, os.geteuid(), os.getegid())
         for path, content in request["files"].items():
             replace(Path(path), content.encode(), 0o600)
         run_checked(request["argv"], COPY_TIMEOUT_S)
         return {path.name: base64.b64encode(path.read_bytes()).decode() for path in target.iterdir()}
     finally:
-        remove(folder)
+        remove(work_dir)

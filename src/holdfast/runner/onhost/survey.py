@@ -1,4 +1,4 @@
-"""Survey a server in one round trip: its probes, units and archives."""
+"""Collect a server's health in one request: its probes' results, its systemd units and its unpacked releases."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -27,12 +27,13 @@ def answer(request: Data) -> Data:
 def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
     """Return the state of each archive, by path.
 
-    ``archives`` maps the path of each archive to its ``dependencies_dir``; see `manifests.state_of`.
+    An archive is an unpacked release, or its unpacked dependencies. ``archives`` maps the path of each to the
+    directory of the dependencies that it links to, or to "".
     """
     states: dict[str, Data] = {}
     for path, dependencies_dir in archives.items():
-        # Skip a path that leads through an untrusted link, so that the other archives are still reported. A plan
-        # shows that problem.
+        # Skip a path that leads through an untrusted symbolic link, so that the other archives are still reported.
+        # `holdfast plan` reports such links.
         with suppress(UnsafePathError):
             folder = Path(path)
             states[path] = manifests.state_of(folder, dependencies_dir) | {"in_use": manifests.is_live(folder)}

@@ -19,7 +19,8 @@ ARMED_FILE = "armed.json"
 PID_FILE = "pid"
 FIRED_FILE = "fired.json"
 COMMAND_TIMEOUT_S = 120.0
-# The pause after each failed attempt. A command is retried because something it needs may still be recovering.
+# The pause after each failed attempt; none is needed after the last. A command is retried because a service that it
+# needs may still be recovering.
 PAUSES_S = (0.5, 1.0, 2.0, 4.0, 0.0)
 
 

@@ -11,12 +11,18 @@ def unit_states(names: list[str]) -> dict[str, Properties]:
 
 
 def read_unit_properties(names: list[str], properties: str) -> dict[str, Properties]:
-    """Return the properties of units by name; timestamps are ``@`` followed by Unix time. Raises NoAnswerError."""
+    """Return the comma-separated ``properties`` of each unit, by unit name. Raises NoAnswerError.
+
+    A timestamp has the form ``@1700000000``, in Unix time.
+    """
     if not names:
         return {}
     result = ask(["systemctl", "show", "--timestamp=unix", "-p", properties, "--", *names])
     if not result.ok and not result.stdout:
         raise NoAnswerError(result.failure)
     blocks = result.stdout.strip().split("\n\n")
-    unit_properties = [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in blocks]
-    return dict(zip(names, unit_properties, strict=False))
+    return {name: _parse_properties(block) for name, block in zip(names, blocks, strict=False)}
+
+
+def _parse_properties(block: str) -> Properties:
+    return dict(line.split("=", 1) for line in block.splitlines() if "=" in line)

@@ -20,8 +20,8 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.systemd import read_unit_properties
 
 UNIT = "holdfast-task.service"
-# The operator's side runs this command once it has learnt that a task failed. The server does not reset the unit when
-# the task ends, because the operator may have disconnected, and the next run must still see the failure.
+# The operator's computer sends this command after it has received a task's failure. The server does not reset the
+# unit when the task ends, because the operator may have disconnected, and the next run must still see the failure.
 RESET_FAILED_ARGV = ["systemctl", "reset-failed", UNIT]
 FOLDER = Path("/run/holdfast-task")
 # One file holds the task's owner, command and start time, and the other its output.
@@ -64,7 +64,7 @@ def read_task_unit() -> Data:
 def start_task(request: Data) -> None:
     """Start a task as a unit, first reporting an earlier failure that no operator has seen. Raises HostError."""
     if (unit_state := read_task_unit())["ActiveState"] == "failed":
-        emit_event(event="note", text=f"a task of an earlier run failed: {task_result(unit_state)['summary']}")
+        emit_event(event="note", text=f"a task of an earlier run failed: {read_task_result(unit_state)['summary']}")
         run_checked(RESET_FAILED_ARGV)
     make_folder(FOLDER, 0o700, 0, 0)
     if not (owner := APPLY_LOCK.read_text()):
@@ -98,14 +98,15 @@ def follow_task() -> Data:
             offset_bytes, replaces_progress = new_offset_bytes, False
         if time.monotonic() - reported_s >= PROGRESS_INTERVAL_S:
             reported_s = time.monotonic()
-            last_line = "so far" if streaming else "".join(read_output_lines()[-1:])
-            text = f"{reported_s - started_s:.0f} s  {last_line}".strip()
+            # Streamed lines have already been sent, so the text is then just, for example, "10 s  so far".
+            detail = "so far" if streaming else "".join(read_output_lines()[-1:])
+            text = f"{reported_s - started_s:.0f} s  {detail}".strip()
             disk_bytes = measure_disk_bytes([UNIT])
             emit_event(event="progress", text=text, replaces_progress=replaces_progress, disk_bytes=disk_bytes)
             replaces_progress = True
     if streaming:
         forward_output(offset_bytes)
-    return task_result(unit_state)
+    return read_task_result(unit_state)
 
 
 def forward_output(offset_bytes: int) -> int:
@@ -135,7 +136,7 @@ def wait_for_exit(pid: int, timeout_s: float) -> None:
         os.close(pidfd)
 
 
-def task_result(unit_state: Data) -> Data:
+def read_task_result(unit_state: Data) -> Data:
     """Return the task's result, given the final state of its unit."""
     exit_code = TIMED_OUT if unit_state["Result"] == "timeout" else int(unit_state["ExecMainStatus"])
     lines = read_output_lines()

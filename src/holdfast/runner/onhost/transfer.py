@@ -16,8 +16,7 @@ from holdfast.host.errors import HostError
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
-# Seeding gives a new host its first full copy of a folder. While this marker is in the folder, the copy is
-# unfinished, and its files may be overwritten.
+# While this marker is in a folder, its first full copy is unfinished, and its files may be overwritten.
 SEEDING_MARKER = ".seeding"
 CHUNK_BYTES = 192 * 1024
 
@@ -25,7 +24,8 @@ CHUNK_BYTES = 192 * 1024
 def answer(request: Data) -> Data:
     """Perform one ``step`` of a transfer in ``folder``. Raises HostError.
 
-    The steps "list", "send" and "receive" work on files. The steps "begin", "abandon" and "end" control seeding.
+    The steps "list", "send" and "receive" work on files. The steps "begin", "abandon" and "end" control seeding, the
+    first full copy of the folder to a new host.
     """
     folder, step = Path(request["folder"]), request["step"]
     if not files.is_folder(folder):
@@ -57,8 +57,8 @@ def answer(request: Data) -> Data:
 
 def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
     """Map each entry's name to its size and mtime in ns, in the order of ``patterns``. A directory has (0, 0)."""
-    # Later patterns match files, such as indexes, that refer to the files matched by earlier patterns. Search in
-    # reverse order, so that every referenced file is listed even if a backup is being written meanwhile.
+    # Files that match later patterns, such as indexes, refer to files that match earlier patterns. Evaluate the
+    # patterns in reverse order, so that every referenced file is listed even if a backup is being written meanwhile.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
     entries = {}
     for path in (path for paths in reversed(matches) for path in paths):

@@ -2,7 +2,8 @@
 
 A killed `holdfast` command loses the cluster lock at once, but its request keeps running on the server until the
 request tries to send an event. Without the lock in this module, the next command would run the same step in parallel,
-and the two requests would overwrite each other's changes to the ledger.
+and the two requests would overwrite each other's changes to the ledger (the server's record of what Holdfast has
+installed).
 """
 
 from collections.abc import Iterator

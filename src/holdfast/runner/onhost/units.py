@@ -16,13 +16,15 @@ PROC, DPKG_INFO = Path("/proc"), Path("/var/lib/dpkg/info")
 _UNIT_FILE = re.compile(r"/systemd/system/([^/@]+\.(?:service|socket|timer|path))$")
 _INIT_SCRIPT = re.compile(r"^/etc/init\.d/([^/]+)$")
 START_PROPERTIES = "Id,ActiveState,ExecMainStartTimestamp"
+_SYSTEMD_PID = "1"
 _AUTOSTART_STATES = ("enabled", "enabled-runtime", "generated")
 
 
 def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
     """Return which units are outdated, and which are not running.
 
-    The keys of ``packages`` are the units to check. For its values, see `find_outdated_units`.
+    ``packages`` maps each unit to check to the packages whose files it reads at startup. A unit is outdated if it
+    still runs code that an update has replaced.
     """
     names = sorted(packages)
     # Use is-active: `systemctl show` fetches all properties even if few are requested, and takes five times as long.
@@ -33,7 +35,7 @@ def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
 
 
 def find_autostart_units(ledger: Ledger) -> dict[str, list[str]]:
-    """Return, for each package that the ledger lists as ``masked``, its units that would start automatically."""
+    """Return, for each package whose services Holdfast masks, the units that would still start automatically."""
     units_by_package = {package: list_package_units(package) for package in ledger["masked"]}
     names = sorted(
         {name for package_units in units_by_package.values() for name in package_units} - set(ledger["units"])
@@ -127,9 +129,9 @@ def find_replaced_file(pid: str) -> str:
 def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) -> list[Data]:
     """Return the running services that Holdfast does not manage and that conflict with the design.
 
-    ``units`` and ``ports`` map the unit names and ports that the design claims to the claiming member.
+    ``units`` and ``ports`` map each unit name and port that the cluster needs to the member that needs it.
     """
-    # Some managed units are started by other units, so the ledger lists only their files.
+    # The ledger records what Holdfast has installed. For a unit that another unit starts, it lists only the file.
     managed_units = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
     # Some units merely group other units, which systemd lists under ConsistsOf. Those units are checked too.
     groups = read_unit_properties([name for name in units if name not in managed_units], "Id,ConsistsOf")
@@ -141,7 +143,7 @@ def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], le
         if properties.get("MainPID", "0") != "0"
     }
     used_ports = [(port, pid) for port, pid in list_tcp_listeners() if port in ports]
-    sockets = socket_units() if any(pid == "1" for _, pid in used_ports) else {}
+    sockets = list_socket_units() if any(pid == _SYSTEMD_PID for _, pid in used_ports) else {}
     for port, pid in used_ports:
         try:
             unit = unit_of(pid) or f"process {pid}"
@@ -149,7 +151,7 @@ def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], le
             # The process has exited in the meantime, so the port is free.
             continue
         # systemd itself listens for socket-activated services.
-        unit = sockets.get(port, unit) if pid == "1" else unit
+        unit = sockets.get(port, unit) if pid == _SYSTEMD_PID else unit
         if unit not in managed_units:
             conflicts.setdefault(unit, {"member": ports[port], "pid": pid, "ports": []})["ports"].append(port)
     return [describe_service(name, conflict) for name, conflict in sorted(conflicts.items())]
@@ -162,7 +164,7 @@ def list_tcp_listeners() -> list[tuple[str, str]]:
     return sorted({(match[1], match[2]) for match in matches if match})
 
 
-def socket_units() -> dict[str, str]:
+def list_socket_units() -> dict[str, str]:
     """Return systemd's socket units by port.
 
     Raises HostError if the query fails. Returning {} instead would make systemd look like a foreign service.
@@ -178,6 +180,7 @@ def describe_service(unit: str, conflict: Data) -> Data:
     with suppress(OSError):
         folder = str((PROC / conflict["pid"] / "cwd").readlink()).removesuffix("/")
         description = (PROC / conflict["pid"] / "comm").read_text().strip()
+    # For a process outside any unit, ``unit`` is "process PID" and has no suffix such as ".service".
     if "." in unit:
         description = read_unit_properties([unit], "Description").get(unit, {}).get("Description", "")
     return {

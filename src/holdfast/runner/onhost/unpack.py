@@ -19,7 +19,7 @@ from holdfast.host import files
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
-from holdfast.runner.onhost.archives import extract_here, receive_stdin
+from holdfast.runner.onhost.archives import extract_safely, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, PIECE_NAME_PATTERN, PIECES, piece_name
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.reserve import release_reserve_if_full
@@ -28,20 +28,23 @@ _PIECE_INDEX_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 
 
 def answer(request: Data) -> Data:
-    """Unpack an archive of ``size_bytes`` into the directory ``path``, or store a single ``piece`` beside it.
+    """Perform one of three actions, as the keys of the request select. Raises HostError.
 
-    ``keep`` is the number of this application's archives to retain. If the request lists ``pieces``, nothing is
-    unpacked; the answer's ``missing`` names those that are absent or damaged. Raises HostError.
+    - With ``pieces``: return the names of those that are absent or damaged, as ``missing``.
+    - With ``piece``: store standard input as the piece of that name.
+    - Otherwise: unpack standard input into the directory ``path``, and retain the application's ``keep`` newest
+      archives.
     """
     path = Path(request["path"])
     pieces_dir = path.parent / PIECES
     if "pieces" in request:
         return {"missing": [name for name in request["pieces"] if not is_intact_piece(pieces_dir / name)]}
     release_reserve_if_full()
-    # This folder holds all archives of the application. At first only root has access, because the application's
-    # user may not exist yet. A later step of the apply sets the permissions that the design specifies.
-    if not files.is_folder(path.parent.parent):
-        files.make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
+    # At first only root has access to the application's folder, because the application's user may not exist yet.
+    # A later step of the apply sets the final permissions.
+    application_dir = path.parent.parent
+    if not files.is_folder(application_dir):
+        files.make_folder(application_dir, 0o700, os.geteuid(), os.getegid())
     with receive_stdin(path.parent, request["size_bytes"]) as file:
         if "piece" in request:
             store_piece(pieces_dir / request["piece"], file)
@@ -91,23 +94,24 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
             extract_with_bundles(archive, new_dir, piece_by_path, pieces_dir, find_predecessor(ledger, path))
         for name, piece in piece_by_path.items():
             files.hard_link(new_dir / name, pieces_dir / piece)
-        for target in manifests.find_missing_links(new_dir, archive_part["beside"]):
+        dependencies_dir = archive_part["beside"]
+        for target in manifests.find_missing_links(new_dir, dependencies_dir):
             files.link(new_dir / target.name, str(target))
         files.make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
-        # Do not replace a live copy merely because it has no manifest, since the application is still serving from
-        # it. The next inspection compares that copy with the new manifest.
-        keeps_live_copy = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
+        # Do not replace a copy that is in use merely because it has no manifest (the list of its files' checksums).
+        # The next inspection compares that copy with the new manifest.
+        keeps_live_copy = manifests.state_of(path, dependencies_dir="").get("unchecked") and manifests.is_live(path)
         manifests.write_manifest(path, manifests.make_manifest(new_dir))
         # The state is empty if the existing copy matches the manifest.
-        must_install = not keeps_live_copy and bool(manifests.state_of(path, ""))
+        must_install = not keeps_live_copy and bool(manifests.state_of(path, dependencies_dir=""))
         if must_install:
             swap_into_place(ledger, archive_part, new_dir)
     other_archives = [archive_path for archive_path in ledger["archives"] if archive_path != archive_part["path"]]
     ledger["archives"] = [*other_archives, archive_part["path"]]
     prune_archives(ledger, path.parent.parent, archive_part["keep"])
     if must_install:
-        # This must come last. Adding or removing a hard link changes a file's ctime, and the next check
-        # would then read all files again.
+        # This must follow the pruning. Removing a hard link changes a file's ctime, which would invalidate the
+        # cached result and make the next check read all files again.
         manifests.mark_intact(path)
 
 
@@ -162,7 +166,7 @@ def extract_with_bundles(
                     unpacked_dirs[bundle] = previous_release.resolve()
         # Reach the folder through a descriptor, so that no untrusted link on its path is followed.
         folder_fd = stack.enter_context(files.open_path(folder))
-        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *bundles, unpacked_dirs=unpacked_dirs)
+        extract_safely(archive, Path(f"/proc/self/fd/{folder_fd}"), *bundles, unpacked_dirs=unpacked_dirs)
 
 
 def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:

@@ -42,7 +42,7 @@ def parse_cpu_times(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
     for line in stat.splitlines():
         name, *fields = line.split()
         if name in usable_cpus:
-            user, nice, system, _idle, _disk, interrupts, soft_interrupts, steal = map(int, fields[:8])
+            user, nice, system, _idle, _iowait, interrupts, soft_interrupts, steal = map(int, fields[:8])
             busy_ticks += user + nice + system + interrupts + soft_interrupts
             steal_ticks += steal
     return busy_ticks / TICKS_PER_S, steal_ticks / TICKS_PER_S
@@ -51,6 +51,7 @@ def parse_cpu_times(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
 def read_process_usage(pid: str) -> tuple[str, float]:
     """Return a process's name and the CPU seconds it has used. Raises OSError if it has exited."""
     pid_and_name, _, counters = (PROC / pid / "stat").read_text().rpartition(")")
+    # These are the fields utime and stime of proc_pid_stat(5).
     user_ticks, system_ticks = map(int, counters.split()[11:13])
     return pid_and_name.partition("(")[2], (user_ticks + system_ticks) / TICKS_PER_S
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from holdfast.host.ledger import text_digest
 
-# An assignment as Holdfast writes it, a comment or a blank line. A quoted value may have several lines.
+# Matches one entry: NAME="value", a comment or a blank line. The value may span several lines.
 _ENTRY = re.compile(r'(?:([\w.-]++)=("(?:[^"\\]|\\.)*+")|#[^\n]*+)?(?:\n|\Z)', re.DOTALL)
 _FILE = re.compile(f"(?:{_ENTRY.pattern})*", re.DOTALL)
 
@@ -20,8 +20,18 @@ def variable_digests(text: str) -> dict[str, str]:
 
 
 def describe_variable_changes(text: str, wanted: Mapping[str, str]) -> str:
-    """Compare a file's text with the wanted `variable_digests`: ``adds A, changes B``. Returns "" if unknown."""
+    """Describe how the variables in a file's ``text`` must change, such as "adds A, changes B, removes C".
+
+    ``wanted`` is the result of `variable_digests` for the new file. Returns "" if either file cannot be parsed.
+    """
     if not wanted or not (actual := variable_digests(text)):
         return ""
-    verbs = dict.fromkeys(actual, "removes") | {name: "changes" if name in actual else "adds" for name in wanted}
-    return ", ".join(f"{verbs[name]} {name}" for name in sorted(verbs) if actual.get(name) != wanted.get(name))
+    changes = []
+    for name in sorted({*actual, *wanted}):
+        if name not in actual:
+            changes.append(f"adds {name}")
+        elif name not in wanted:
+            changes.append(f"removes {name}")
+        elif actual[name] != wanted[name]:
+            changes.append(f"changes {name}")
+    return ", ".join(changes)

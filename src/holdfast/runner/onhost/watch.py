@@ -1,7 +1,8 @@
-"""Watch a server during a drill.
+"""Watch a server during a drill, a test that injects a fault under load.
 
-Several times a second, a *round* asks the server's members for their roles, checks who has the floating address, and
-sends the answers to the operator's side. The health probes run only when the operator's side asks for them.
+The work is done in *rounds*, several per second. Each round asks the server's services for their roles (such as
+leader), checks which machine has the floating address, and sends the answers to the operator's computer. The health
+probes run only when that computer asks for them.
 
 Every answer carries two CLOCK_MONOTONIC timestamps: when the question was sent, and when the reply arrived. If the
 machine was frozen in between, the answer may describe any moment between the two.
@@ -27,7 +28,7 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 # The delay before a command that exited is restarted. Polling a member that is down must be cheap, especially while
 # the others elect a new leader.
 RETRY_S = 0.5
-# Watching ends after this long without input. The operator's side asks for this server's clock far more often.
+# Watching ends after this long without input. While connected, the operator's computer asks for the time more often.
 IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
@@ -91,7 +92,7 @@ class CommandPoller:
 
 
 class WatchSession:
-    """Polls the commands and the floating address in rounds, and reports each round to the operator's side."""
+    """Polls the commands and the floating address in rounds, and reports each round to the operator's computer."""
 
     def __init__(self, request: Data) -> None:
         self._request = request
@@ -130,7 +131,7 @@ class WatchSession:
             self._arp_prober.send_probe(now_s)
 
     def _collect_answers(self, deadline_s: float) -> bool:
-        """Collect answers for one round; return whether the operator's side is still connected."""
+        """Collect answers for one round; return whether the operator's computer is still connected."""
         while (remaining_s := deadline_s - time.monotonic()) > 0:
             fds = [poller.fd for poller in self._pollers if poller.fd is not None]
             if self._arp_prober and self._arp_prober.fd is not None:
@@ -158,19 +159,19 @@ class WatchSession:
         data = os.read(sys.stdin.fileno(), 4096)
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:
-            verb, _, number = line.decode(errors="replace").partition(" ")
+            verb, _, request_id = line.decode(errors="replace").partition(" ")
             if verb == "probe":
-                self._start_probes(number)
+                self._start_probes(request_id)
             else:
-                emit_event(event="clock", n=number, **self._read_clocks())
+                emit_event(event="clock", n=request_id, **self._read_clocks())
         self._idle_rounds = 0
         return bool(data)
 
-    def _start_probes(self, number: str) -> None:
+    def _start_probes(self, request_id: str) -> None:
         """Run the probes in a child process, unless the previous run is still in progress."""
         # A fault may have exhausted the machine's memory or processes. The request then gets no answer.
         with suppress(OSError):
-            self._probing = self._probing or ForkedCall(lambda: _run_probes(self._request, number))
+            self._probing = self._probing or ForkedCall(lambda: _run_probes(self._request, request_id))
 
     def _read_clocks(self) -> Data:
         return {"mono_s": time.monotonic(), "wall_s": time.time()}
@@ -188,7 +189,7 @@ class WatchSession:
 
 
 def answer(request: Data) -> Data:
-    """Watch until the operator's side ends the session or disconnects."""
+    """Watch until the operator's computer ends the session or disconnects."""
     session = WatchSession(request)
     try:
         session.run()
@@ -197,7 +198,10 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def _run_probes(request: Data, number: str) -> Data:
-    """Return the event with the probes' answers. No timeout is extended, because a drill polls at fixed intervals."""
+def _run_probes(request: Data, request_id: str) -> Data:
+    """Run the health probes, and return the event with their answers.
+
+    Their timeouts are not extended on a slow host, because a drill polls at fixed intervals.
+    """
     lower_own_priority()
-    return {"event": "probed", "n": number, "outputs": run_probes(request["probes"], scale_timeout=False)}
+    return {"event": "probed", "n": request_id, "outputs": run_probes(request["probes"], scale_timeout=False)}
