@@ -33,6 +33,7 @@ def check_clones(identities: Identities) -> Iterator[Finding]:
             remedy = "correct their addresses in the cluster file: each host needs a server of its own"
             yield refusal(Check.IDENTITY, (host, other_host), "these hosts are the same machine", remedy)
         elif not (first.vault and second.vault):
+            # At least one of the two is new: only a host that is set up has the ID of a cluster's vault.
             for field, name, remedy in _CLONE_FIELDS:
                 if getattr(first, field) and getattr(first, field) == getattr(second, field):
                     problem = f"they have the same {name}, as clones do"
@@ -103,7 +104,8 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
         # The address can still work in two cases. If it lies outside the cluster's network, the provider may route it
         # to the network segment of the edge hosts. If there is only one edge host, the provider may route it there.
         cannot_work = IPv4Address(edge.vip) in site.network and len(site.hosts_of("edge")) > 1
-        yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
+        make_finding = refusal if cannot_work else warning
+        yield make_finding(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
 def check_vip_unused(site: Spec, host: str, identity: Identity, facts: PreflightFacts) -> Iterator[Finding]:
@@ -112,7 +114,8 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Preflight
     if interface := identity.interface_with(vip):
         problem = f"the floating address {vip} is already set on {interface.name}"
         remedy = "remove it from the server's network settings: Holdfast sets it on one host at a time"
-        yield (warning if is_moved_by_provider else refusal)(Check.VIP, host, problem, remedy)
+        make_finding = warning if is_moved_by_provider else refusal
+        yield make_finding(Check.VIP, host, problem, remedy)
     elif not is_moved_by_provider and (macs := facts.macs_by_address.get(vip)):
         problem = f"the floating address {vip} is in use by {macs[0]}"
         yield refusal(Check.VIP, host, problem, "choose a free address for `vip`, outside the DHCP range")

@@ -1,4 +1,4 @@
-"""Run a preflight: collect the facts of each server, and test the network paths between them."""
+"""Run a preflight, the check of new servers: collect the facts of each, and test the network paths between them."""
 
 import asyncio
 import secrets
@@ -36,7 +36,7 @@ async def examine(
 ) -> Preflight:
     """Examine the hosts that are not set up yet, without changing them or leaving anything behind.
 
-    - ``vault``: the ID of the cluster's vault.
+    - ``vault``: the ID of the cluster's vault (its store of secrets). Every host that is set up records this ID.
     - ``is_first_apply``: true if the cluster has never run, so none of its hosts can hold the floating address.
     - ``skipped_addresses``: addresses that this computer must not connect to.
     """
@@ -55,7 +55,7 @@ def build_inspection(design: Design, host: str) -> Inspection:
         time_servers=spec.time_servers,
         addresses=tuple(filter(None, (host_spec.address, spec.at(host_spec.site).edge.vip))),
         names=tuple(name for name in spec.domains if spec.edge.acme and not is_wildcard(name)),
-        # Check an engine's whole folder, such as /var/lib/etcd: another cluster would use another subfolder.
+        # Cut each path to its first three levels, such as /var/lib/etcd, to find other clusters' data there too.
         data_folders=tuple(sorted({str(Path(*folder.parts[:4])) for folder in data_folders})),
         **claimed_units_and_ports(design, host),
     )
@@ -105,7 +105,6 @@ class _Examination:
         identities = await self._run_on_hosts(
             usable_hosts, lambda _, wire: _request_record(wire, "identity", Identity)
         )
-        # A host that Holdfast has set up records the ID of its vault.
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
             remedy = (
@@ -150,10 +149,11 @@ class _Examination:
         public_targets = network.public_targets(self.design, target_hosts)
         all_targets = {*public_targets, *(target for _, target in paths)}
         # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
-        # them. Otherwise the engine of a shared folder would fail a TLS handshake with the test's listener, and then
-        # disconnect from a healthy copy of the folder too.
+        # them. Otherwise a shared file system's client would fail its TLS handshake with the test's listener, and
+        # would then also disconnect from its healthy servers.
         private_ports = {target.port for target in all_targets} - {target.port for target in public_targets}
-        hidden_ports = private_ports if identities.keys() - new_hosts else ()
+        existing_hosts = identities.keys() - new_hosts
+        hidden_ports = private_ports if existing_hosts else ()
         finished = asyncio.Event()
         async with AsyncExitStack() as stack:
             streams = {
@@ -277,7 +277,9 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
 
 
 async def _request_record(wire: Wire, module: str, record_type: type[T], **request: object) -> T:
-    return records.load(record_type, (await agent.ask(wire, module, request))[module])
+    """Send a request to a module of `runner.onhost`, which returns its record under the module's own name."""
+    answer = await agent.ask(wire, module, request)
+    return records.load(record_type, answer[module])
 
 
 async def _newline_when_set(finished: asyncio.Event) -> AsyncIterator[bytes]:

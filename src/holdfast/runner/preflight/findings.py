@@ -1,4 +1,7 @@
-"""The findings of a preflight, called *obstacles*. Each is either a refusal or a warning."""
+"""The findings of a preflight, the check of new servers before they are set up.
+
+These findings are called *obstacles*. Each is either a *refusal*, which blocks `holdfast apply`, or a warning.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""Check a single server's facts. All functions are pure."""
+"""Check whether a single new server is suitable, given the facts collected on it. All functions are pure."""
 
 from collections.abc import Iterator, Mapping
 
@@ -32,7 +32,8 @@ REQUIRED_FREE = {
     "/run": (5 * MB, 200),
     "/etc/hosts": (0, 0),
 }
-# The permission bits that apt and service users need: 0o1 to enter a folder, 0o4 to read, 0o6 to read and write.
+# The permission bits for "others" that apt and service users need: 0o1 to enter a folder, 0o4 to read, and 0o6 to
+# read and write.
 REQUIRED_MODES = {
     **dict.fromkeys(
         (*REQUIRED_FREE, "/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1
@@ -45,6 +46,7 @@ REQUIRED_MODES = {
 DATA_ADVISED_BYTES = 5 * GB
 # Programs, releases and package scripts run from these paths.
 EXECUTABLE_PATHS = ("/usr", "/usr/local", "/opt", "/var/lib")
+# These paths may be kept in memory, because their content need not survive a reboot.
 VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY_FOLDERS)
 FLUSH_WARN_S = 0.02
 OLD_DATA = "holds data from an earlier use"
@@ -174,7 +176,8 @@ def check_mount(host: str, status: PathStatus) -> Iterator[Finding]:
 def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
     """Check that service users can access the system's files and folders."""
     for path, needed in REQUIRED_MODES.items():
-        if (mode := modes.get(path, needed)) & needed != needed:
+        mode = modes.get(path, needed)
+        if (mode & needed) != needed:
             problem = f"{path} has mode {mode:o}, which denies access to apt and service users"
             yield refusal(Check.MOUNT, host, problem, f"chmod {mode | needed:o} {path}")
 
@@ -218,9 +221,8 @@ def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
             len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
         )
         remedy = "allow outgoing UDP port 123, or list reachable servers under `time_servers`"
-        yield (refusal if has_no_time_source else warning)(
-            Check.CLOCK, host, f"it cannot get the time from {', '.join(unreachable)}", remedy
-        )
+        make_finding = refusal if has_no_time_source else warning
+        yield make_finding(Check.CLOCK, host, f"it cannot get the time from {', '.join(unreachable)}", remedy)
 
 
 def check_dns_and_gateway(host: str, facts: PreflightFacts) -> Iterator[Finding]:
@@ -247,7 +249,8 @@ def check_apt_sources(host: str, packages: PackageState, debian: Debian) -> Iter
     elif packages.source_errors or packages.update_fails:
         blocks_apply = packages.missing and (packages.update_fails or packages.install_error)
         problem = f"a package source fails: {next(iter(packages.source_errors), 'apt-get update failed')}"
-        yield (refusal if blocks_apply else warning)(Check.PACKAGES, host, problem, remedy)
+        make_finding = refusal if blocks_apply else warning
+        yield make_finding(Check.PACKAGES, host, problem, remedy)
     elif packages.queried_sources and not has_debian:
         problem = f"apt has no source for Debian {debian} ({suite})"
         yield warning(Check.PACKAGES, host, problem, f"add Debian's {suite} in /etc/apt/sources.list.d")
