@@ -1,4 +1,4 @@
-"""Keep the state of a lab apart from the state of real servers.
+"""Keep the state of a lab (local test machines) apart from the state of real servers.
 
 A state folder (``.holdfast``) belongs to a lab while it holds the lab's SSH key. In addition, every run in the
 history records whether its hosts were lab machines. The history thus identifies a lab's state even if it was
@@ -20,7 +20,7 @@ LAB_COPY_HINT = "a lab needs a folder of its own, which holdfast lab copy FOLDER
 # These commands only observe, so their runs do not count as changes to real servers.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
 # These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.
-_OUTLIVES_LAB = ("runs", "lists", FORMER_LAB)
+_KEPT_FOLDERS = ("runs", "lists", FORMER_LAB)
 
 
 def has_lab(folder: Path) -> bool:
@@ -41,7 +41,7 @@ def knows_real_servers(folder: Path) -> bool:
 
 
 def is_left_by_lab(folder: Path) -> bool:
-    """Return whether a state folder still has the secrets of a removed lab. Holdfast 1.0.0 did not remove them."""
+    """Return whether a state folder still has the secrets of a removed lab, as Holdfast 1.0.0 left them behind."""
     if has_lab(folder) or (folder / LAYOUT).exists() or not (folder / "ca.crt").exists():
         return False
     return any(folder.glob("runs/*/run.json")) and not has_changed_real_servers(folder)
@@ -68,8 +68,10 @@ def retire_lab_state(folder: Path) -> bool:
     key = folder / LAB_KEY_FILE
     if not has_lab(folder) and not is_left_by_lab(folder):
         return False
-    # If the lab was removed earlier, any stored host keys belong to real servers and must stay.
-    kept_names = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
+    kept_names = [*_KEPT_FOLDERS, key.parent.name]
+    if not has_lab(folder):
+        # The lab was removed earlier, so any stored host keys belong to real servers.
+        kept_names.append(HOST_KEYS)
     is_real = has_changed_real_servers(folder)
     entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]
     # A lab's state is recognized by ca.crt and the SSH key. They are taken away last, so that the command still

@@ -33,8 +33,8 @@ class LockedError(KnownError):
 async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
     """Hold the lock on every server while the block runs. Raises LockedError.
 
-    A task is a step that continues on its server when the operator disconnects. If an interrupted run of the same
-    command has left tasks running, their descriptions are yielded, keyed by host.
+    Yields the descriptions of the tasks that an interrupted run of the same command has left running, by host. A task
+    is a step that continues on its server when the operator disconnects.
     """
     async with AsyncExitStack() as stack:
         wires = sorted(fleet.wires.items())
@@ -59,7 +59,7 @@ async def _hold_lock(host: str, wire: Wire, command: str) -> AsyncIterator[Data]
 def measurement_lock(cluster_file: Path, command: str) -> Iterator[None]:
     """Allow only one drill or load test per state folder during the block. Raises LockedError.
 
-    Two at once would write to the same tables, and each would suffer from the other's faults.
+    Two at the same time would write to the same tables, and each would suffer from the other's faults.
     """
     folder = cluster_file.resolve().parent / FOLDER
     make_private_folder(folder)

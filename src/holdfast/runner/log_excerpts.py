@@ -83,7 +83,7 @@ def was_stopped(lines: Sequence[JournalLine]) -> bool:
     """Return whether systemd has stopped a unit since its last start, as opposed to the unit exiting by itself."""
     events = [line.text.split(" ", 1)[0] for line in lines if line.program == _SYSTEMD]
     starts_and_stops = [event for event in events if event in ("Started", "Starting", "Stopping")]
-    return starts_and_stops[-1:] == ["Stopping"]
+    return bool(starts_and_stops) and starts_and_stops[-1] == "Stopping"
 
 
 def plain_text(line: str) -> str:

@@ -18,7 +18,8 @@ from holdfast.runner.journals import search_journal
 from holdfast.wire.base import Wire, WireError
 
 TIMEOUT_S = 70.0
-PAUSE_S = 1.0
+POLL_INTERVAL_S = 1.0
+MAX_LINES_PER_POLL = 10_000
 # Lines may arrive late, so each poll of `follow` searches this far back.
 REORDER_WINDOW = timedelta(seconds=15)
 
@@ -53,7 +54,8 @@ async def search(
         for host, reason in failed_hosts.items():
             on_event(Event(f"the log lines of {host} are missing: {reason}"))
     # The set also removes lines that a log server has stored twice, after a host had to resend them.
-    return tuple(sorted(set().union(*answers.values())))[-query.limit :]
+    unique_lines = {line for lines in answers.values() for line in lines}
+    return tuple(sorted(unique_lines))[-query.limit :]
 
 
 async def follow(
@@ -68,7 +70,7 @@ async def follow(
                 yield line
         since = datetime.now(UTC) - REORDER_WINDOW
         shown = {line for line in shown if line.at >= since}
-        query = replace(query, since=since, limit=10_000)
+        query = replace(query, since=since, limit=MAX_LINES_PER_POLL)
         # Report missing hosts only once.
         on_event = None
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(POLL_INTERVAL_S)

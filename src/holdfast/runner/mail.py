@@ -39,12 +39,12 @@ class Relays:
 
     async def send_test_mail(self, address: str) -> dict[str, str]:
         """Send a test mail from each host. Returns, by host, the reason for a rejection, or "" if there was none."""
-        answers = await self._run(("test", address), dict.fromkeys(self.hosts, ()))
+        answers = await self._run_on_all_hosts(("test", address))
         return {host: _failure_reason(output) for host, output in answers.items()}
 
     async def list_queued(self) -> list[HostMail]:
         """Return all queued mail, oldest first. Raises RunError."""
-        answers = await self._run(("list",), dict.fromkeys(self.hosts, ()))
+        answers = await self._run_on_all_hosts(("list",))
         # A host without a relay (not yet installed, or removed) has no queue.
         listings = _require_success(
             {host: output for host, output in answers.items() if output.exit_code != NOT_FOUND}
@@ -58,9 +58,12 @@ class Relays:
         return sorted(mails, key=lambda entry: entry[1].accepted_s)
 
     async def run_on_mails(self, verb: str, mails: Iterable[HostMail]) -> str:
-        """Show, retry or drop mails; return what the hosts printed. Raises RunError."""
+        """Run the mail program's ``verb`` (show, retry or drop) on mails; return its output. Raises RunError."""
         ids = group_by_key((host, mail.id) for host, mail in mails)
         return "".join(_require_success(await self._run((verb,), ids)).values())
+
+    async def _run_on_all_hosts(self, args: tuple[str, ...]) -> dict[str, Output]:
+        return await self._run(args, ids=dict.fromkeys(self.hosts, ()))
 
     async def _run(self, args: tuple[str, ...], ids: Mapping[str, Iterable[str]]) -> dict[str, Output]:
         """Run the mail program on each host in ``ids``, passing that host's mail IDs on standard input."""
@@ -93,9 +96,8 @@ async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
     This function is for plans that move no members between hosts. If a relay cannot list its queue, the result has a
     message about that, and no error is raised.
     """
-    hosts = tuple(
-        change.member.host for change in plan.changes if (change.action, change.key) == ("-", f"file:{PROGRAM}")
-    )
+    removals = (change for change in plan.changes if change.action == "-")
+    hosts = tuple(change.member.host for change in removals if change.key == f"file:{PROGRAM}")
     try:
         return await _describe_unsent(Relays(hosts, fleet))
     except (RunError, WireError) as error:
@@ -112,6 +114,7 @@ async def _describe_unsent(relays: Relays) -> list[str]:
 
 
 def _hosts_with_relay(design: Design) -> tuple[str, ...]:
+    """Return the hosts of the members that offer a mail service to other members."""
     offers = ((member, offer) for member, declaration in design.declarations.items() for offer in declaration.offers)
     return tuple(member.host for member, offer in offers if isinstance(offer.terms, MailTerms))
 

@@ -1,4 +1,7 @@
-"""Serialize parts for requests to a server. Only here are placeholders replaced by values such as passwords."""
+"""Serialize parts (the packages, files, units and so on of a design) for requests to a server.
+
+This is the only module that replaces placeholders by their values, such as passwords.
+"""
 
 from collections.abc import Mapping
 from dataclasses import fields
@@ -25,14 +28,15 @@ from holdfast.runner.onhost.variables import variable_digests
 
 
 def is_on_servers(part: Part) -> bool:
-    """Return whether a part is compared and applied on servers; the other parts only provide values."""
+    """Return whether a part is installed on servers. Secrets and key pairs only supply values for placeholders."""
     return not isinstance(part, Secret | KeyPair)
 
 
 def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for a ``look`` request, in which the server only compares it with what is installed.
 
-    A file normally carries only the digest of its content, and an environment file also that of each variable.
+    A file is sent as the digest of its content, unless the server must fill in certificates first. For an environment
+    file, the digest of each variable is sent too.
     """
     data = _serialize(part)
     if isinstance(part, File):

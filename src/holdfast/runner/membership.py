@@ -66,7 +66,7 @@ async def _announce_new_members(
     """
     ctx.report("introducing the new members to the running ones")
     changes = await converge.fetch_current_changes(ctx, members)
-    # Host by host, so that the others keep serving while one reloads.
+    # Change one host at a time, so that the other hosts keep serving while it reloads.
     for host in ctx.fleet.wires:
         parts = {}
         for member in (member for member in changes if member.host == host):
@@ -81,8 +81,8 @@ def non_interrupting_parts(
     """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
     ``is_group_growing`` means that the member's component is gaining members. In that case, units that have not
-    been started are included too. A component's only member runs no voting service yet, and the first new
-    member cannot reach a quorum until that service runs.
+    been started are included too. The reason is that a component with a single member runs no voting service,
+    and that service must start before the first new member can reach a quorum.
     """
     effects = {change.key: change.effect for change in changes}
 
@@ -98,9 +98,8 @@ def non_interrupting_parts(
 
 async def _admit(ctx: RunContext, member: Member) -> None:
     ctx.report(f"{member.name} joins")
-    await converge.apply_component(
-        replace(ctx, fleet=Fleet({member.host: ctx.fleet.wires[member.host]}, {})), member.component
-    )
+    single_host_fleet = Fleet({member.host: ctx.fleet.wires[member.host]}, unreachable={})
+    await converge.apply_component(replace(ctx, fleet=single_host_fleet), member.component)
     await wait_for(ctx, (member,))
 
 
@@ -126,7 +125,8 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
         # Remove unreachable members first: while they belong to the group, their missing votes endanger the quorum.
         order = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
         for retired_count, member in enumerate(order):
-            await _retire(ctx, phase, member, readings[member], len(design.members_of(name)) - retired_count)
+            group_size = len(design.members_of(name)) - retired_count
+            await _retire(ctx, phase, member, readings[member], group_size)
     # Lift the fencing of the leaving hosts last, because such a host can do harm until its members have stopped.
     for host, argv in list_forget_commands(phase):
         if host in ctx.fleet.wires:
@@ -136,8 +136,8 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
 def list_forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield (host to run on, argv) for each ``forget`` command, which lifts the fencing of a leaving host.
 
-    Each command runs for a leaving member that may have fenced a host. Members that stay need no such
-    command, because they get new settings.
+    A member that has fenced a host runs this command only if it leaves too. Members that stay lift the fencing
+    when they get their new settings.
     """
     for member in sorted(phase.leaving):
         if make_argv := phase.before.components[member.component].membership.forget:
@@ -176,10 +176,10 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
             await drain_member(ctx, member)
         remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
         disposable_folders = engine.membership.disposable_folders(ctx.design.contexts[member])
-        async with local_services_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
-            await removal.stop_member(
-                ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], disposable_folders
-            )
+        kept_units = [part.name for part in remaining_parts if isinstance(part, Unit)]
+        draining = local_services_drained(ctx, member) if engine.membership.leaves_first else nullcontext()
+        async with draining:
+            await removal.stop_member(ctx, member, kept_units, disposable_folders)
     if expel_command and stops_first:
         await _expel(ctx, staying_members[0], expel_command, member)
 

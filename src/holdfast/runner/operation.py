@@ -1,4 +1,4 @@
-"""An operation is a list of steps that change a running cluster. It is planned here, then shown to the operator."""
+"""Plan operations. An operation is a list of steps that change a running cluster, such as a switchover or restore."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -38,9 +38,9 @@ class MatchRelease:
     """A step that matches an application's release to its restored data; a no-op if they match already.
 
     - ``release``: the live release.
-    - ``roll_back_to``: a function that selects the given release, and returns the design with that release. It
-      returns None if the operator wants no rollback or the given release is gone. In that case, the live release
-      migrates the data again.
+    - ``roll_back_to``: a function that takes the ID of an earlier release, selects that release, and returns the
+      resulting design. It returns None if the operator wants no rollback or that release is gone. In that case, the
+      migrations of the live release are run again.
 
     The remaining fields are display text, as in `Task`.
     """
@@ -131,7 +131,7 @@ def backup_tasks(
     """Return the steps of `plan_backup`; none in a cluster without backups."""
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
-        # The best sources of a backup come last: the members that are neither corrupt nor leaders.
+        # Sort the members from the worst source of a backup to the best: corrupt members, leaders, and replicas.
         members = sorted(
             design.members_of(name), key=lambda member: (member not in corrupt_members, member not in leaders)
         )
@@ -253,7 +253,7 @@ def plan_restore(
 ) -> tuple[RecoveryTarget, Operation]:
     """Choose a recovery target, and return it with the operation that restores a component and then backs it up.
 
-    The ``targets`` are tried in order, skipping any whose restore and backup have both finished. The caller lists the
+    The first of the ``targets`` whose restore or subsequent backup is still pending is chosen. The caller lists the
     target of an interrupted restore first, so that it is resumed. ``release_steps`` adjust the applications that use
     the data.
     """
@@ -274,9 +274,8 @@ def plan_restore(
         if any(tuple(task.pending(readings)) for task in tasks):
             # Make the backup steps run unconditionally. Otherwise a scheduled backup that finishes as the restore
             # begins would make them look done, although it holds the old data.
-            return target, Operation(
-                command, (*tasks, *release_steps, *(replace(task, always_runs=True) for task in backup_steps))
-            )
+            forced_backup_steps = (replace(task, always_runs=True) for task in backup_steps)
+            return target, Operation(command, (*tasks, *release_steps, *forced_backup_steps))
         if any(tuple(task.pending(readings)) for task in backup_steps):
             return target, Operation(command, (*tasks, *release_steps, *backup_steps))
     raise RunError(f"{component} is already at that recovery target")

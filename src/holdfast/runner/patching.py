@@ -1,4 +1,4 @@
-"""Patching from the operator's side: send each host a `PatchOrder`, and report progress while it patches itself."""
+"""Install package updates on the hosts: send each host a `PatchOrder`, and report progress while it updates."""
 
 import asyncio
 import json
@@ -26,7 +26,7 @@ from holdfast.wire.base import Wire, WireError, single_chunk
 REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
 ANSWER_TIMEOUT_S = 900.0
-PAUSE_S = 2.0
+RECONNECT_INTERVAL_S = 2.0
 
 
 async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
@@ -81,8 +81,8 @@ def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> lis
     last_patches = {host: status.last_turn for host, status in status_by_host.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
     versions = {update.apt_argument for update in latest.updates}
-    # If a run is interrupted between two hosts, it continues under another ID. Runs that installed any of the same
-    # versions therefore count as one.
+    # A run that is interrupted between two hosts is resumed under another ID. Two runs therefore count as one if they
+    # installed at least one package version in common.
     run_ids = {latest.run_id} | {
         last_patch.run_id
         for last_patch in last_patches.values()
@@ -121,7 +121,7 @@ def _list_interruptions(design: Design, host: str, readings: Mapping[Member, Rea
             interruptions.append(
                 f"{member.name} switches over ({engine.leading.switchover(design.contexts[member], '').interruption})"
             )
-        elif role == "holder":
+        elif role == "holder":  # This member holds the floating address.
             interruptions.append("the floating address moves (open downloads and streams end)")
     return interruptions
 
@@ -149,7 +149,7 @@ async def find_patching_hosts(fleet: Fleet) -> list[str]:
 async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Event], None]) -> str:
     """Report a host's progress until its patching has ended; return the failure message, or "" on success.
 
-    After a reboot, the host's wire in ``fleet`` is replaced. Raises RunError if the host does not come back.
+    After a reboot, the host's connection in ``fleet`` is replaced. Raises RunError if the host does not come back.
     """
     message_count, last_event_s = 0, time.monotonic()
     while True:
@@ -174,7 +174,7 @@ async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None
         text = f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s"
         report(Event(text, is_progress=has_reported))
         has_reported = True
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(RECONNECT_INTERVAL_S)
         with suppress(WireError):
             return await connect(host)
     raise RunError(

@@ -1,4 +1,8 @@
-"""Planning: work out the changes that the servers need, and the effect of each. All functions are pure."""
+"""Work out the changes that the servers need, and the effect of each on clients. All functions are pure.
+
+The *design* is the desired state of the cluster. A *part* is one item of it, such as a package, file or unit, and a
+*member* is one component on one host.
+"""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
@@ -125,8 +129,12 @@ class Plan:
         It omits the reason why a step is due, which changes every second while servers start up. It also omits
         migrations (see `Change.is_migration`), because an interrupted run's migration may finish at any moment.
         """
-        compared = (change for change in self.changes if not change.is_migration)
-        changes = [change.as_json() | ({"what": ""} if change.key.startswith("step:") else {}) for change in compared]
+        changes = []
+        for change in self.changes:
+            if change.key.startswith("step:"):
+                changes.append(replace(change, description="").as_json())
+            elif not change.is_migration:
+                changes.append(change.as_json())
         return sha256(json.dumps([*changes, *self.moves], sort_keys=True).encode()).hexdigest()
 
     def as_json(self) -> dict[str, Any]:
@@ -166,7 +174,7 @@ def make_plan(
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage_index(design, change)))
     ledgers = {host: host_state.ledger for host, host_state in host_states.items()}
     new_hosts = tuple(sorted(host for host, ledger in ledgers.items() if not (ledger["vault"] or ledger["design"])))
-    # A command marks the state as interim until it has succeeded.
+    # The servers' copy of the cluster's state is marked "interim" until the command that wrote it has succeeded.
     unfinished = any(ledger.get("state", {}).get("interim") for ledger in ledgers.values())
     return Plan(
         design.spec.name,
@@ -200,6 +208,7 @@ def member_changes(
             description = f"restart {part.name}: an update has replaced {state['outdated']}"
             update_restarts.append(Change(member, key, "~", Effect.RESTART, description))
         elif isinstance(part, Unit) and (action := host_state.ledger["owed"].get(part.name, "none")) != "none":
+            # The ledger's ``owed`` holds the reloads and restarts that are still due.
             description = f"{action} {part.name}: left over from an interrupted apply"
             leftover_actions.append(Change(member, key, "~", Effect[action.upper()], description))
     return (*part_changes, *update_restarts, *leftover_actions)
@@ -294,7 +303,10 @@ def _plan_removals(host: str, host_state: HostState) -> tuple[list[Change], list
 
 
 def _describe_removed_applications(design: Design, changes: Iterable[Change]) -> list[str]:
-    """Return a note for each application that has left the design. Only its unit's name shows that it was one."""
+    """Return a note for each application that is no longer in the design.
+
+    The design knows nothing about a removed component, so an application is recognized by the name of its unit.
+    """
     names = {
         change.member.component
         for change in changes

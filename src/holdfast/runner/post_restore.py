@@ -1,4 +1,8 @@
-"""After a restore: each application gets the release that matches its data, or migrates the data again."""
+"""After a restore, make each application's code match its database schema.
+
+The application is rolled back to the release that last migrated the restored data. If that is not wanted or not
+possible, the migrations of the current release are run again.
+"""
 
 import asyncio
 import time
@@ -14,12 +18,13 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import MatchRelease
 from holdfast.wire.base import WireError
 
-# How long to retry the query for the migrations. It fails until the routers have found the restored leader.
-TIMEOUT_S, PAUSE_S = 60.0, 1.0
+# The query for the applied migrations is retried, because it fails until the application's database proxy has found
+# the restored leader.
+TIMEOUT_S, RETRY_INTERVAL_S = 60.0, 1.0
 
 
 async def fetch_migration_times(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
-    """Map each release of an application to the time when its migrations ran; None if no member can tell."""
+    """Map each release of an application to the time when its migrations ran; None if no host answers the query."""
     make_query = design.components[component].releases.prepared_query
     for member in design.members_of(component):
         query = make_query(design.contexts[member]) if make_query else None
@@ -35,12 +40,12 @@ async def fetch_migration_times(design: Design, fleet: Fleet, component: str) ->
 
 async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     """Match an application's release to its restored data. Raises RunError."""
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline_s = time.monotonic() + TIMEOUT_S
     while (migration_times := await fetch_migration_times(ctx.design, ctx.fleet, step.component)) is None:
-        if time.monotonic() > deadline:
+        if time.monotonic() > deadline_s:
             hint = "run holdfast apply once the database answers"
             raise RunError(f"{step.component}: cannot tell which release its data was migrated for; {hint}")
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(RETRY_INTERVAL_S)
     if step.release in migration_times:
         return
     latest_release = max(migration_times, key=lambda release: migration_times[release], default="")
