@@ -31,7 +31,7 @@ def in_north(
         {
             "@@read_only": [str(int(not writable))],
             "JSON_ARRAY(": ['["a", "one", ["a", "b"]]'],
-            f"FROM {site.HEARTBEAT}": [records.to_json(beat)],
+            f"FROM {site.HEARTBEAT_TABLE}": [records.to_json(beat)],
         }
     )
     return site.SiteMember(

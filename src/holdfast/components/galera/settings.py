@@ -10,14 +10,14 @@ from holdfast.model.thresholds import connection_limit
 
 DEFAULTS: Mapping[str, str] = {
     "max_connections": "500",
-    # A forgotten transaction holds its locks, and keeps old row versions of all tables.
+    # End forgotten transactions, because they hold their locks and keep old row versions from being purged.
     "idle_transaction_timeout": "600",
     # Applications create triggers and functions in their own databases. Row-based replication makes that safe.
     "log_bin_trust_function_creators": "ON",
     # Match MySQL's default, so that large rows can be imported from MySQL.
     "max_allowed_packet": "67108864",
-    # If a table has no key, the other members read the whole table for each row that changes, and all writes wait for
-    # that.
+    # Without a primary key, the other members scan the whole table for each row that changes, and all writes wait for
+    # those scans.
     "innodb_force_primary_key": "ON",
     # The other members apply a schema change with their own values of the next two variables, not with those of the
     # client's session. With stricter values, a change that succeeded for the client could fail on those members.
@@ -64,6 +64,7 @@ def split_parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping
 
 
 def copy_options(options: GaleraOptions) -> tuple[str, ...]:
-    """Return the parameters that a restored copy shares with the members, as command-line options."""
-    all_parameters = (parameter for group in split_parameters(options) for parameter in group.items())
+    """Return the command-line options for a restored copy, the temporary server that replays the binlog."""
+    startup_parameters, dynamic_parameters = split_parameters(options)
+    all_parameters = (*startup_parameters.items(), *dynamic_parameters.items())
     return tuple(f"--{name}=" + text.strip("'") for name, text in all_parameters if _AFFECTS_REPLAY.fullmatch(name))

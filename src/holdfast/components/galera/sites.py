@@ -1,4 +1,4 @@
-"""A member's additional parts in a cluster with two sites; they run `service/site.py` as a service."""
+"""The files and units (*parts*) that run `service/site.py` on each member of a cluster with two sites."""
 
 import json
 
@@ -59,11 +59,14 @@ def forget_sites(context: Context) -> tuple[str, ...]:
     A heartbeat contains the term, a counter of site switches. That counter restarts at 1 if a second site is added
     later, and the higher number in an old heartbeat would then keep the database read-only.
     """
+    # The statements are replicated, so only the first member runs them.
+    if context.host != context.peers[0]:
+        return ()
     statements = (
         f"DROP USER IF EXISTS {REPLICATION_ACCOUNT}",
         f"DROP DATABASE IF EXISTS {REPLICATION_ACCOUNT}",
         "DROP TABLE IF EXISTS holdfast.lineage",
     )
-    # A member refuses schema changes while a backup holds its lock.
+    # Retry for a minute, because a member refuses schema changes while a backup holds its lock.
     script = 'for _ in $(seq 20); do mariadb --no-defaults -e "$1" && exit; sleep 3; done; exit 1'
-    return ("sh", "-c", script, "forget", "; ".join(statements)) if context.host == context.peers[0] else ()
+    return ("sh", "-c", script, "forget", "; ".join(statements))

@@ -1,4 +1,4 @@
-"""The options of a Galera database layer, with their validation and weaknesses."""
+"""The options of a Galera database layer, their validation, and warnings about risky choices."""
 
 from collections.abc import Iterator
 from typing import Annotated, Literal
@@ -50,7 +50,10 @@ class GaleraOptions(FirstLayerOptions):
     )
 
     def hosts_with_own_backups(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the hosts with data: only this engine knows how to join their binlogs into one sequence."""
+        """Return the hosts that Galera's own programs back up: all except the arbitrator.
+
+        The general backup cannot be used, because the binlogs of these hosts must be joined into one sequence.
+        """
         return tuple(host for host in hosts if host != self.arbitrator)
 
     def memory_bytes(self, host: str) -> int:
@@ -59,7 +62,7 @@ class GaleraOptions(FirstLayerOptions):
         return 0 if host == self.arbitrator else megabytes * 2**20
 
     def memory_percent(self, host: str) -> int:
-        """Return the buffer pool's share of the memory; 0 if the cluster file sets its size."""
+        """Return the buffer pool's share of the memory; 0 on the arbitrator, or if the cluster file sets a size."""
         return 0 if host == self.arbitrator or self.sets_buffer_pool else 40
 
     @property
@@ -74,7 +77,7 @@ class GaleraOptions(FirstLayerOptions):
 
 
 def is_arbitrator(context: Context) -> bool:
-    """Return whether a member only votes."""
+    """Return whether this member is the arbitrator, which votes but keeps no data."""
     return context.host.name == GaleraOptions.of(context.layer).arbitrator
 
 
@@ -97,7 +100,10 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def check_sites(context: Context) -> Iterator[Problem]:
-    """Reject a standby site for every layer but the first. Only the vault knows which one that is."""
+    """Reject a standby site for any MariaDB layer except the one that was created first.
+
+    This is separate from `check`, because the cluster file alone does not show which layer came first.
+    """
     if context.spec.sites and distinguishing_name(context.spec, context.layer):
         message = f"{context.layer.name} is an additional MariaDB layer; only the first one can have a standby site"
         hint = "remove `sites`, or let its applications share the first layer with `mutual_trust: true`"

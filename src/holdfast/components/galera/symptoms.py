@@ -2,7 +2,7 @@
 
 from holdfast.model.diagnosis import Rank, Symptom
 
-# These patterns match the units of all layers.
+# A cluster can have several MariaDB layers. The wildcards match the systemd units of all of them.
 UNIT, STATUS_UNIT = "mariadb*.service", "galera-status*.service"
 SYMPTOMS = (
     Symptom(

@@ -160,7 +160,7 @@ class GaleraFollower:
         return Session(self._job.settings["socket"], server_user=self._job.settings["user"])
 
     def _is_fenced(self, source: Session) -> bool:
-        return source.query(source_changes.is_closed_query(self._job), TIMEOUT_S) == ["1"]
+        return source.query(source_changes.fence_state_query(self._job), TIMEOUT_S) == ["1"]
 
     def _find_drift(self, target: Session) -> tuple[str, ...]:
         passwords = records.read(dict[str, list[str]], Path(self._job.settings["accounts_file"]))

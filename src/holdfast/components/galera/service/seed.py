@@ -52,7 +52,7 @@ def main(facts: GaleraFacts, standby_file: str = "", other_folder: str = "") -> 
         # program as long as that file exists.
         time.sleep(PAUSE_S)
     elif standby_file and Path(standby_file).exists():
-        allow_empty()
+        allow_empty_start()
     else:
         seed(facts, other_folder)
 
@@ -63,7 +63,7 @@ def is_seed_wanted(facts: GaleraFacts) -> bool:
     return state.phase == READY and state.seed is not None
 
 
-def allow_empty() -> None:
+def allow_empty_start() -> None:
     """Allow the member to start empty, for this start only. Raises HostError if it no longer wants seeding."""
     run_as_server_user("mv", "--", str(SEED_WANTED), str(START_EMPTY_FILE))
 
@@ -84,7 +84,7 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
         refuse_outdated(own_backup_at, other_site_backup_at, other_folder, other_errors.values())
     if base_backup is None:
         print("no repository has a backup: this is a new database")
-        allow_empty()
+        allow_empty_start()
         return
     description = f"the backup of {format_utc_second(base_backup.started_at)} from {base_backup.repository}"
     records.write(SEED_PROGRESS_FILE, dump_without_none(SeedingProgress(description)))
@@ -106,19 +106,23 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
         raise HostError(f"{error}; {remedy}") from None
     if not is_seed_wanted(facts):
         raise HostError("the restored data is not used, because this member no longer waits to be seeded")
-    extent = f"it has all writes until {format_utc_second(restorable_until(catalog, base_backup))}"
-    extent += "; later changes are lost because of a gap in the binlog" if has_gap else ""
+    coverage = f"it has all writes until {format_utc_second(restorable_until(catalog, base_backup))}"
+    if has_gap:
+        coverage += "; later changes are lost because of a gap in the binlog"
     if target.before_number:
-        extent = f"as you asked, it ends before transaction {target.before_number}"
+        coverage = f"as you asked, it ends before transaction {target.before_number}"
     caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)
-    files.replace(SEED_MESSAGE_FILE, f"the database comes from its backups: {extent}{caveats}\n")
+    files.replace(SEED_MESSAGE_FILE, f"the database comes from its backups: {coverage}{caveats}\n")
     restore = Restore(SEED, planned_at=str(time.time()), old_history=base_backup.history, target=target)
     record_phase(restore, RESTORING)
     start_with_restored_data(facts, restore)
 
 
 def start_with_restored_data(facts: GaleraFacts, restore: Restore) -> None:
-    """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
+    """Move the restored data into the data directory, and start the member.
+
+    Seeding is never rolled back, since there was no data before.
+    """
     put_in_place(facts, restore)
     run_as_server_user(*NAMES.tool_argv("datadir", "seeded"))
     record_phase(restore, DONE)

@@ -16,8 +16,8 @@ from holdfast.host.errors import HostError, TimedOutError
 
 from .facts import SOCKET, USER
 
-# wsrep_dirty_reads lets a partitioned member answer too. The other settings keep the parameters of the cluster file
-# from changing what our statements mean.
+# wsrep_dirty_reads lets a member answer even if it is cut off from the cluster. The other settings override any
+# server parameters in cluster.yaml that would change the meaning of our statements.
 _INIT_COMMAND = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )
@@ -27,6 +27,7 @@ _CONNECTION_LOST_ERRORS = (0, *range(2000, 2100), 1053, 1152, 1927)
 TRANSIENT_ERRORS = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
 MISSING_OBJECT_ERRORS = (1146, 1049)
+# The error codes for KILL with an unknown id, and for a failed TLS connection.
 NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
 # The first byte of an error packet.
 _ERROR_HEADER = b"\xff"
@@ -83,9 +84,11 @@ class Session:
         """Run one statement, and discard its result, even a malformed one. Raises HostError.
 
         When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never terminates that
-        result. To find its end, this method follows the statement with a request to switch to a nonexistent database
-        with a random name, and reads up to the error that quotes that name. The request is a protocol command and not
-        SQL, because the error of an SQL statement would depend on the `sql_mode` that the replayed event has set.
+        result. So this method creates an end marker of its own: after the statement, it asks to switch to a database
+        with a random name. The server answers with an error that quotes the name, and reading stops there.
+
+        The switch is sent as a protocol command. The error of an SQL statement would be unpredictable, because it
+        depends on the `sql_mode` that the replayed event has set.
         """
         end_marker = f"end_{secrets.token_hex(16)}"
         with self._connected(timeout_s) as connection:
@@ -122,7 +125,8 @@ class Session:
             if code in (errno.ENOENT, errno.ECONNREFUSED):
                 raise NotRunningError("the server does not run")
             raise HostError(f"cannot connect to the server: {os.strerror(code)}")
-        # The server's user could replace a socket with a link to another layer's, where root is a superuser too.
+        # Root is a superuser on every database server of this host. This server's system user could exploit that by
+        # replacing the socket with a link to another server's socket. So root checks who is listening.
         if os.geteuid() == 0 and (peer_user := _read_peer_user(unix_socket)) not in (self._server_user, "root"):
             unix_socket.close()
             raise HostError(f"{self._path} leads to a server of the user {peer_user}, not of {self._server_user}")
@@ -166,7 +170,9 @@ def read_first_error(read: Callable[[int], bytes], end_marker: bytes) -> bytes:
     """Read packets up to the error that quotes ``end_marker``. Return the first other error, or b""."""
     error, is_continuation = b"", False
     while True:
-        packet = read(int.from_bytes(read(4)[:3], "little"))
+        # A packet's header consists of its length (three bytes) and a sequence number.
+        header = read(4)
+        packet = read(int.from_bytes(header[:3], "little"))
         if packet.startswith(_ERROR_HEADER) and not is_continuation:
             if end_marker in packet:
                 return error
@@ -176,9 +182,9 @@ def read_first_error(read: Callable[[int], bytes], end_marker: bytes) -> bytes:
 
 def connection_options(timeout_s: float) -> dict[str, Any]:
     """Return PyMySQL's options for a connection of a `Session`."""
-    as_bytes = {"conv": {}, "use_unicode": False}
+    no_conversion = {"conv": {}, "use_unicode": False}
     timeouts = {"read_timeout": timeout_s, "write_timeout": timeout_s}
-    return {"init_command": _INIT_COMMAND, "autocommit": None, **as_bytes, **timeouts}
+    return {"init_command": _INIT_COMMAND, "autocommit": None, **no_conversion, **timeouts}
 
 
 def _translate_error(error: Exception, timeout_s: float) -> HostError:
@@ -201,7 +207,7 @@ def identifier(*names: str) -> str:
 
 
 def change_writer(session: Session, old_writer: str, new_writer: str) -> None:
-    """Make ``new_writer`` the writer, provided that ``old_writer`` still has that role. Raises HostError."""
+    """Make ``new_writer`` the member that takes writes, provided that ``old_writer`` still is. Raises HostError."""
     update = f"UPDATE holdfast.writer SET name = {quoted(new_writer)} WHERE name = {quoted(old_writer)}"  # noqa: S608
     session.query(update, timeout_s=10.0)
 

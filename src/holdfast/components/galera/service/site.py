@@ -1,8 +1,11 @@
 """Manage one member of a database that runs at two sites: galera-tool site FACTS SETTINGS
 
-Every member keeps itself read-only unless its site may write, and reports to the other site. The member named in
-``holdfast.writer`` also carries out the steps that `standby.py` chooses. That module describes the steps, the
-heartbeat and the lineage.
+One site is *in charge* and takes writes; the other one is the standby. Every member keeps itself read-only unless its
+site may write, and reports its state to the other site. The member named in the table ``holdfast.writer`` also
+carries out the steps that `standby.py` chooses.
+
+The steps depend on two records in the database. The *heartbeat* shows which site wrote last, and in which *term* (a
+number that rises with each site switch). The *lineage* says where this site's data comes from.
 """
 
 import sys
@@ -30,7 +33,7 @@ POLL_S, HEARTBEAT_INTERVAL_S, RETRY_S = 0.25, 1.0, 2.0
 # The time until the routers of both sites have marked a member as down. The other site's routers are the slower ones:
 # they need two checks, a second apart.
 ROUTER_NOTICE_S = 2.5
-HEARTBEAT, LINEAGE = f"{REPLICATION_ACCOUNT}.heartbeat", "holdfast.lineage"
+HEARTBEAT_TABLE, LINEAGE_TABLE = f"{REPLICATION_ACCOUNT}.heartbeat", "holdfast.lineage"
 # LookupError and TypeError are included because the details in the other site's reports are not validated.
 RECONCILE_ERRORS = (HostError, OSError, ValueError, LookupError, TypeError)
 _MEMBERSHIP = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
@@ -62,10 +65,11 @@ class SiteMember:
 
     def read_heartbeat_and_lineage(self) -> tuple[Heartbeat, Lineage]:
         """Read the heartbeat and the lineage from the database."""
-        heartbeat = records.parse(Heartbeat, self._read_value(HEARTBEAT))
-        return heartbeat, records.parse(Lineage, self._read_value(LINEAGE))
+        heartbeat = records.parse(Heartbeat, self._read_value(HEARTBEAT_TABLE))
+        return heartbeat, records.parse(Lineage, self._read_value(LINEAGE_TABLE))
 
     def _read_value(self, table: str) -> str:
+        """Return the JSON in a table's only row; "{}" if the row or the table is missing."""
         try:
             return "".join(self.session.query(f"SELECT value FROM {table}")) or "{}"  # noqa: S608
         except SqlError as error:
@@ -90,14 +94,22 @@ class SiteMember:
             previous.number + 1, self.site, term, final, previous.origin or uuid4().hex, time.time()
         )
         assignments = f"SET number = {heartbeat.number}, value = {quoted(records.to_json(heartbeat))}"
-        self.session.query(f"UPDATE {HEARTBEAT} {assignments} WHERE number = {previous.number}", TIMEOUT_S)
+        self.session.query(f"UPDATE {HEARTBEAT_TABLE} {assignments} WHERE number = {previous.number}", TIMEOUT_S)
 
 
 def load_site_member(facts: GaleraFacts, session: Session, settings_file: Path) -> SiteMember:
     """Return this host's member, as the settings file describes it. Raises OSError, MalformedError."""
     settings = records.read(dict[str, Any], settings_file)
-    keys = ("layer", "site", "near", "far", "far_domain", "password")
-    return SiteMember(facts, session, *(settings[key] for key in keys))
+    return SiteMember(
+        facts,
+        session,
+        layer=settings["layer"],
+        site=settings["site"],
+        local_hosts=settings["near"],
+        remote_hosts=settings["far"],
+        remote_domain=settings["far_domain"],
+        password=settings["password"],
+    )
 
 
 def lead(member: SiteMember, view: SiteView) -> None:
@@ -110,16 +122,16 @@ def lead(member: SiteMember, view: SiteView) -> None:
     elif step is Step.TAKE_OVER and not read_link(member.session).busy:
         disconnect(member.session)
         if not heartbeat.site:
-            member.write_value(HEARTBEAT, heartbeat)
+            member.write_value(HEARTBEAT_TABLE, heartbeat)
         heartbeat, _ = member.read_heartbeat_and_lineage()
         takeover_number = read_last_logged_number(member.session, member.facts.gtid_domain)
-        member.write_value(LINEAGE, Lineage(takeover_number, heartbeat.token))
+        member.write_value(LINEAGE_TABLE, Lineage(takeover_number, heartbeat.token))
         member.write_heartbeat(heartbeat, view.term.number)
         print("this site may write")
     elif step is Step.WRITE_HEARTBEAT and abs(time.time() - heartbeat.written_at) > HEARTBEAT_INTERVAL_S - POLL_S:
         if lineage.source_history:
             disconnect(member.session)
-            member.write_value(LINEAGE, replace(lineage, source_history=""))
+            member.write_value(LINEAGE_TABLE, replace(lineage, source_history=""))
         member.write_heartbeat(heartbeat, view.term.number)
 
 
@@ -134,18 +146,19 @@ def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None
     if not all(host in local_reports and local_reports[host].fenced for host in active_hosts):
         return
     heartbeat, lineage = member.read_heartbeat_and_lineage()
-    host = max((host for host, report in remote_reports.items() if report.accepts_writes), default="")
-    step = standby_step(member.site, view.term, heartbeat, lineage, remote_reports.get(host))
+    remote_writer = max((host for host, report in remote_reports.items() if report.accepts_writes), default="")
+    step = standby_step(member.site, view.term, heartbeat, lineage, remote_reports.get(remote_writer))
     if step is Step.HAND_OVER:
         member.write_heartbeat(heartbeat, view.term.number, final=True)
         print("this site has stopped writing")
     elif step is Step.REVERSE_REPLICATION:
-        record_source(member, lineage, remote_reports[host], remote_reports[host].details["opened"])
+        takeover_number = remote_reports[remote_writer].details["opened"]
+        record_source(member, lineage, remote_reports[remote_writer], takeover_number)
     elif step is Step.COPY:
-        copy_other_site(member, host, remote_reports[host])
+        copy_other_site(member, remote_writer, remote_reports[remote_writer])
     elif step is Step.FOLLOW and (error := read_link(member.session).broken):
         print(f"replication has ended with error {error}")
-        copy_other_site(member, host, remote_reports[host])
+        copy_other_site(member, remote_writer, remote_reports[remote_writer])
     elif step is Step.FOLLOW:
         follow(member, view, lineage)
 
@@ -154,7 +167,7 @@ def record_source(member: SiteMember, lineage: Lineage, writer_report: Report, s
     """Record that this site's data equals that of the other site's writer as of transaction ``start_number``."""
     stale_number = read_last_logged_number(member.session, member.remote_domain)
     lineage = replace(lineage, source_history=writer_report.details["history"], is_copying=False)
-    member.write_value(LINEAGE, replace(lineage, start_number=start_number, stale_number=stale_number))
+    member.write_value(LINEAGE_TABLE, replace(lineage, start_number=start_number, stale_number=stale_number))
 
 
 def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
@@ -169,6 +182,7 @@ def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
         return
     disconnect(member.session)
     host, last_number = max(sources.values()), read_last_logged_number(member.session, member.remote_domain)
+    # If the binlog still ends at ``stale_number``, nothing has been replicated from this source yet.
     after_number = lineage.start_number if last_number == lineage.stale_number else last_number
     replication.connect(member.session, member.source(host), after_number)
     print(f"this site follows {host}")
@@ -196,7 +210,7 @@ def copy_other_site(member: SiteMember, host: str, writer_report: Report) -> Non
         move_to_quarantine(dump_folder, quarantine_folder)
     # Check the term again, because this site may have been put in charge while the dumps were running.
     if sites.read_view().term.site != member.site:
-        member.write_value(LINEAGE, Lineage(is_copying=True))
+        member.write_value(LINEAGE_TABLE, Lineage(is_copying=True))
         replication.load(fetched_dump)
         record_source(member, Lineage(), writer_report, fetched_dump.start_number)
     fetched_dump.file.unlink()
@@ -287,8 +301,9 @@ def main(member: SiteMember) -> None:
         try:
             for _ in polls(FOREVER, POLL_S):
                 sites.publish_report(member.layer, report := reconcile(member))
-                if report.details["opened"] not in (0, records.read_or(int, TAKEOVER_FILE, 0)):
-                    files.replace(TAKEOVER_FILE, str(report.details["opened"]))
+                takeover_number = report.details["opened"]
+                if takeover_number not in (0, records.read_or(int, TAKEOVER_FILE, 0)):
+                    files.replace(TAKEOVER_FILE, str(takeover_number))
                 logged_error = ""
         except RECONCILE_ERRORS as error:
             if logged_error != str(error):

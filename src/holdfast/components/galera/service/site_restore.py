@@ -1,6 +1,6 @@
-"""Refuse a restore after which the two sites could not continue: galera-tool site_restore FACTS SOCKET
+"""Refuse a restore that would break replication between two sites: galera-tool site_restore FACTS SOCKET
 
-SOCKET is the socket of the restored copy, which runs beside the database.
+SOCKET is the socket of the restored copy: a temporary server that has the restored data.
 """
 
 import sys
@@ -25,7 +25,8 @@ def main(member: SiteMember) -> None:
     view = sites.read_view()
     local_reports = view.reports(member.layer, member.local_hosts)
     remote_reports = view.reports(member.layer, member.remote_hosts)
-    if refusal := check_restore(view.term, *member.read_heartbeat_and_lineage(), local_reports, remote_reports):
+    heartbeat, lineage = member.read_heartbeat_and_lineage()
+    if refusal := check_restore(view.term, heartbeat, lineage, local_reports, remote_reports):
         raise HostError(f"{refusal}, or restore with --database or --table. Nothing was changed")
 
 

@@ -8,15 +8,16 @@ from holdfast.host.disks import MIB
 
 from .facts import DATA, GaleraFacts
 
-# Disk limits for the binlog and for temporary tables. Each limit rises with the free disk space, up to its maximum.
-BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
-TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
+# Disk limits for the binlog and for temporary tables. Each limit rises from its base value to its maximum as the
+# free disk space grows. The binlog never gets more than a tenth of the disk.
+BASE_BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
+BASE_TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
 
 
 def compute_variables(share_mb: int, disk_mb: int, free_mb: int) -> dict[str, str]:
     """Return the variables, given the member's share of the memory and the size and free space of its data disk."""
-    binlog_mb = min(disk_mb // 10, max(BINLOG_MB, free_mb // 10), MAX_BINLOG_MB)
-    temp_tables_mb = min(max(TEMP_TABLES_MB, free_mb // 16), MAX_TEMP_TABLES_MB)
+    binlog_mb = min(disk_mb // 10, max(BASE_BINLOG_MB, free_mb // 10), MAX_BINLOG_MB)
+    temp_tables_mb = min(max(BASE_TEMP_TABLES_MB, free_mb // 16), MAX_TEMP_TABLES_MB)
     return {
         "innodb_buffer_pool_size": str(share_mb * MIB),
         "max_binlog_total_size": str(binlog_mb * MIB),

@@ -1,4 +1,9 @@
-"""Examine the old server of a live import, without changing it. This runs on the operator's computer."""
+"""Examine the old server of a live import, without changing it. This runs on the operator's computer.
+
+In a live import, the cluster copies a running website's database, and then *follows* it: it replicates the old
+server's binlog. A `Trap` is a problem that endangers the import, together with its remedy. The arguments ``old`` and
+``new`` are shells on the old server and on a member of the cluster.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,9 +25,11 @@ from .source_changes import (
     settings_change,
 )
 
-# From the first version with all statements that are used here, to the first one that MariaDB 11.8 cannot follow.
+# For each product: the oldest version that supports all our statements, and the first version that is too new for
+# MariaDB 11.8 to replicate from.
 VERSIONS = {"MariaDB": ((10, 4, 2), (12,)), "MySQL": ((8, 0, 29), (8, 1))}
 MIN_FREE_BYTES, MIN_RETENTION_S, MAX_LISTED_NAMES = 10**9, 6 * 3600, 10
+# The old server gets this server_id if its own equals the cluster's.
 OTHER_SERVER_ID = 1000001
 USE_A_DUMP = "close the site, and import a dump"
 # With these values the binlog has every change as complete, uncompressed rows. No server has all of the variables.
@@ -36,14 +43,15 @@ _BINLOG_SETTINGS = {
 _SYSTEM_DATABASES = re.compile(
     r"information_schema|performance_schema|mysql|sys|holdfast(_drill|_site|_[0-9a-f]{8})?"
 )
-# The clients of the old server split their input, so names that they might misread are refused.
+# Other names are refused, because the old server's command-line client might misread them when it parses statements.
 _PLAIN_NAME = re.compile(r"[\w-]+", re.ASCII)
 _TABLES = """SELECT TABLE_NAME, TABLE_TYPE, ENGINE, IFNULL(DATA_LENGTH + INDEX_LENGTH, 0)
     FROM information_schema.TABLES WHERE TABLE_SCHEMA = {database}"""
-_CODE = """SELECT ROUTINE_NAME, ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
+_ROUTINES_AND_TRIGGERS = """SELECT ROUTINE_NAME, ROUTINE_DEFINITION
+    FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
     UNION ALL SELECT TRIGGER_NAME, ACTION_STATEMENT FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {database}
     AND TRIGGER_NAME NOT LIKE 'holdfast\\_%'"""
-# Each of these queries lists the objects that have a problem, which is followed by its remedy.
+# `_REFUSALS` and `_WARNINGS` map a query to the trap that is reported if the query finds any objects.
 _REFUSALS = {
     """SELECT CONCAT(TABLE_NAME, '.', COLUMN_NAME) FROM information_schema.COLUMNS
     WHERE TABLE_SCHEMA = {database} AND DATA_TYPE = 'json'""": Trap(
@@ -73,18 +81,18 @@ _WARNINGS = {
 _COLLATIONS = """SELECT DISTINCT COLLATION_NAME FROM information_schema.COLUMNS
     WHERE TABLE_SCHEMA = {database} AND COLLATION_NAME IS NOT NULL"""
 _KNOWN_COLLATIONS = "SELECT FULL_COLLATION_NAME FROM information_schema.COLLATION_CHARACTER_SET_APPLICABILITY"
-# Prints the folder whose option files the server reads last, if its systemd unit runs.
+# Prints the folder whose option files the server reads last. Prints nothing unless the systemd unit $1 is active.
 _FIND_OPTION_FOLDER = """systemctl is-active --quiet "$1" || exit 0
 cat /etc/my.cnf /etc/mysql/my.cnf 2>/dev/null | sed -n 's/^!includedir *//p' | tail -n 1"""
 
 
 def find_wrong_settings(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings that the binlog's format lacks, with the values that they need."""
+    """Return the required value of each binlog setting that has another value in ``variables``."""
     return {name: value for name, value in _BINLOG_SETTINGS.items() if variables.get(name, value) != value}
 
 
 def require_followable(source: Session, database: str) -> None:
-    """Raise HostError if the old server has changed since `examine`, so that a copy could not follow it."""
+    """Raise HostError if the old server has changed since `examine`, in a way that prevents replication."""
     for table, table_type, engine, _ in source.rows(_TABLES.format(database=quoted(database)), 60.0):
         if table_type != "VIEW" and engine != "InnoDB":
             raise HostError(f"the old table {table} has the engine {engine}: convert it to InnoDB")
@@ -105,7 +113,8 @@ def examine(job: FollowJob, old: Shell, new: Shell) -> Examination:
     version = tuple(map(int, re.findall(r"\d+", variables["version"])[:3]))
     tables = query_rows(old, _TABLES.format(database=quoted(job.source_database)))
     refusals = [*_check_cluster(job, new), *_check_server(job, old, variables), *_check_tables(job, old, tables)]
-    if not VERSIONS[product][0] <= version < VERSIONS[product][1]:
+    oldest_version, first_unsupported_version = VERSIONS[product]
+    if not oldest_version <= version < first_unsupported_version:
         problem = "only MariaDB 10.4 to 11.8 and MySQL 8.0 (from 8.0.29) can be followed"
         refusals.append(Trap(problem, USE_A_DUMP))
     (cluster_id,) = _query_cluster(job, new, "SELECT @@server_id")
@@ -136,24 +145,26 @@ def _check_cluster(job: FollowJob, new: Shell) -> Iterator[Trap]:
     databases = set(_query_cluster(job, new, "SHOW DATABASES"))
     if REPLICATION_ACCOUNT in databases:
         yield Trap("the cluster's second site would not get the followed changes", "add that site after the import")
-    others = {name for name in databases if not _SYSTEM_DATABASES.fullmatch(name)}
-    if others := {name for name in others if name.partition("-")[0] != job.database}:
+    user_databases = {name for name in databases if not _SYSTEM_DATABASES.fullmatch(name)}
+    if other_databases := {name for name in user_databases if name.partition("-")[0] != job.database}:
         yield Trap(
-            f"the old server's binlog runs with all privileges, and the layer has other databases: {_list(others)}",
+            "the old server's binlog runs with all privileges, and the layer has other databases: "
+            f"{_format_names(other_databases)}",
             f"give the application a database layer of its own, or {USE_A_DUMP}",
         )
 
 
 def _choose_database(old: Shell, wanted: str) -> str:
     databases = [name for (name,) in query_rows(old, "SHOW DATABASES") if not _SYSTEM_DATABASES.fullmatch(name)]
-    if wanted not in databases and (wanted or len(databases) != 1):
-        raise HostError(
-            f"choose one of the old server's databases with --database: {_list(databases) or 'it has none'}"
-        )
-    return wanted or databases[0]
+    if wanted in databases:
+        return wanted
+    if not wanted and len(databases) == 1:
+        return databases[0]
+    choices = _format_names(databases) or "it has none"
+    raise HostError(f"choose one of the old server's databases with --database: {choices}")
 
 
-def _list(names: Iterable[str]) -> str:
+def _format_names(names: Iterable[str]) -> str:
     ordered = sorted(names)
     more = f" and {len(ordered) - MAX_LISTED_NAMES} more" if len(ordered) > MAX_LISTED_NAMES else ""
     return ", ".join(ordered[:MAX_LISTED_NAMES]) + more
@@ -162,7 +173,7 @@ def _list(names: Iterable[str]) -> str:
 def _find_traps(job: FollowJob, old: Shell, traps: Mapping[str, Trap]) -> Iterator[Trap]:
     for query, trap in traps.items():
         if rows := query_rows(old, query.format(database=quoted(job.source_database))):
-            yield replace(trap, problem=f"{trap.problem}: {_list(name for (name,) in rows)}")
+            yield replace(trap, problem=f"{trap.problem}: {_format_names(name for (name,) in rows)}")
 
 
 def _check_server(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> Iterator[Trap]:
@@ -179,6 +190,7 @@ def _check_server(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> I
         )
     if variables["lower_case_table_names"] != "0":
         yield Trap("the old server ignores the case of table names (lower_case_table_names)", USE_A_DUMP)
+    # MariaDB executes only the first of the two SQL comments, and MySQL only the second.
     is_replica = query_rows(old, "SHOW /*M! ALL SLAVES */ /*!80022 REPLICA */ STATUS")
     if is_replica or variables.get("wsrep_on") == "ON" or variables.get("group_replication_group_name"):
         yield Trap(
@@ -186,9 +198,8 @@ def _check_server(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> I
             f"import from the only server that takes writes, after it has stopped replicating, or {USE_A_DUMP}",
         )
     for _, _, included, excluded, *_ in query_rows(old, "SHOW MASTER STATUS"):
-        if job.source_database in excluded.split(",") or (
-            included and job.source_database not in included.split(",")
-        ):
+        is_included = not included or job.source_database in included.split(",")
+        if not is_included or job.source_database in excluded.split(","):
             yield Trap("the binlog leaves this database out", "remove binlog-do-db and binlog-ignore-db")
 
 
@@ -198,20 +209,23 @@ def _check_tables(job: FollowJob, old: Shell, tables: list[list[str]]) -> Iterat
     if not tables:
         yield Trap(f"the database {database} has no tables", "name the site's database with --database")
     if odd_names := [repr(name) for name in (database, *names) if not _PLAIN_NAME.fullmatch(name)]:
-        yield Trap(f"names have unusual characters: {_list(odd_names)}", f"rename them, or {USE_A_DUMP}")
-    if others := [name for name, table_type, engine, _ in tables if table_type != "VIEW" and engine != "InnoDB"]:
+        yield Trap(f"names have unusual characters: {_format_names(odd_names)}", f"rename them, or {USE_A_DUMP}")
+    if non_innodb := [name for name, table_type, engine, _ in tables if table_type != "VIEW" and engine != "InnoDB"]:
         yield Trap(
-            f"tables that are not InnoDB cannot be copied while the site writes: {_list(others)}",
-            f"on the old server, run ALTER TABLE {identifier(database, others[0])} ENGINE=InnoDB for each of them; "
-            "writes to a table wait while it is converted",
+            f"tables that are not InnoDB cannot be copied while the site writes: {_format_names(non_innodb)}",
+            f"on the old server, run ALTER TABLE {identifier(database, non_innodb[0])} ENGINE=InnoDB "
+            "for each of them; writes to a table wait while it is converted",
         )
     yield from _find_traps(job, old, _REFUSALS)
-    code = query_rows(old, _CODE.format(database=quoted(database)))
-    own_objects = "|".join(re.escape(name) for name in (*names, *(name for name, _ in code)))
-    qualified_name = re.compile(rf"\b{re.escape(database)}`?\.`?({own_objects})\b")
-    if database != job.database and (dependents := [name for name, body in code if qualified_name.search(body)]):
+    definitions = query_rows(old, _ROUTINES_AND_TRIGGERS.format(database=quoted(database)))
+    object_names = names + [name for name, _ in definitions]
+    any_object = "|".join(map(re.escape, object_names))
+    qualified_name = re.compile(rf"\b{re.escape(database)}`?\.`?({any_object})\b")
+    dependents = [name for name, body in definitions if qualified_name.search(body)]
+    if database != job.database and dependents:
         yield Trap(
-            f"the database is called {job.database} in the cluster, but its old name is used in {_list(dependents)}",
+            f"the database is called {job.database} in the cluster, "
+            f"but its old name is used in {_format_names(dependents)}",
             f"define these routines and triggers again on the old server, without `{database}.`",
         )
 
@@ -226,7 +240,7 @@ def _find_warnings(job: FollowJob, old: Shell, new: Shell, variables: Mapping[st
     rows = query_rows(old, _COLLATIONS.format(database=quoted(job.source_database)))
     if unknown := {name.replace("utf8_", "utf8mb3_") for (name,) in rows}.difference(known_collations):
         yield Trap(
-            f"the cluster lacks the collations {_list(unknown)}, and uses language-neutral ones",
+            f"the cluster lacks the collations {_format_names(unknown)}, and uses language-neutral ones",
             "check that the site does not depend on their order",
         )
     retention_s = int(variables.get("binlog_expire_logs_seconds", 0))
@@ -242,13 +256,15 @@ def _plan_binlog(
 ) -> Iterator[SourceChange | Trap]:
     """Yield the change that the server's binlog needs, if any, and the traps that prevent that change."""
     settings, is_off = find_wrong_settings(variables), variables["log_bin"] == "OFF"
-    # A replica skips the events of its own server id, and the cluster numbers its transactions in the next domains.
+    # The two server ids must differ, because a replica skips the events that carry its own id.
     if int(variables["server_id"]) == cluster_id:
         settings["server_id"] = str(OTHER_SERVER_ID)
+    # The cluster uses the GTID domains from ``cluster_id`` upwards, so the old server must not use one of them.
     if cluster_id <= int(variables.get("gtid_domain_id", 0)) < cluster_id + DOMAINS_PER_SITE:
         settings["gtid_domain_id"] = "0"
     needs_restart = is_off or bool(settings)
-    # The binlog may exist only for the import of another site, which would end it.
+    # A binlog with our name was enabled by another import from this server, and would be disabled when that import
+    # ends. So this import needs an option file of its own.
     if is_off or variables["log_bin_basename"].endswith(BINLOG_NAME):
         settings["server_id"] = settings.get("server_id", variables["server_id"])
         settings |= {name: value for name, value in _BINLOG_SETTINGS.items() if name in variables}
@@ -265,7 +281,7 @@ def _plan_binlog(
     if folder := old.run(Command(("sh", "-c", _FIND_OPTION_FOLDER, "sh", unit))).strip().rstrip("/"):
         yield settings_change(job, settings, folder, unit, variables["datadir"], needs_restart=needs_restart)
     else:
-        # A binlog with our name would be deleted when the import ends.
+        # Suggest another name for the binlog, because one called `BINLOG_NAME` is deleted when the import ends.
         lines = ", ".join(f"{name} = {value}" for name, value in settings.items()).replace(BINLOG_NAME, "binlog")
         yield Trap(
             f"the binlog needs other settings, but the server does not run as {unit} with a folder of option files",
@@ -274,7 +290,7 @@ def _plan_binlog(
 
 
 def _check_free_space(old: Shell, datadir: str) -> Iterator[Trap]:
-    """Refuse a disk that the binlog could fill before it expires. InnoDB's log shows how much is written."""
+    """Yield a trap if the binlog could fill the disk. Its growth is estimated from that of InnoDB's redo log."""
     status = {row[0]: row[1] for row in query_rows(old, "SHOW GLOBAL STATUS")}
     retained_share = min(1.0, BINLOG_RETENTION_S / max(1, int(status["Uptime"])))
     needed_bytes = MIN_FREE_BYTES + 2 * int(status["Innodb_os_log_written"]) * retained_share

@@ -1,4 +1,8 @@
-"""Copy and compare the database of a live import, by queries. Everything here raises HostError."""
+"""Copy the old server's database into the cluster during a live import, and compare the copy with the original.
+
+Both are done with SQL queries, not with a dump. All functions may raise HostError. For the *fence*, whose triggers
+stop writes on the old server, see `source_changes.py`.
+"""
 
 import re
 from binascii import hexlify
@@ -11,19 +15,21 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.live_import import FollowJob
 
 from .session import Session, identifier, quoted
-from .source_changes import own_name
+from .source_changes import import_name
 from .source_session import TIMEOUT_S, SourceSession, list_tables
 from .stored_objects import TRIGGER, StoredObject, create_all, stored_objects
 
-INSERT_BYTES = 2 * 2**20
-# The types whose text is not what a binary literal stores. That of a FLOAT has only six digits.
-_EXACT_VALUES = {"float": "{} + 0e0", **dict.fromkeys(("uuid", "inet4", "inet6"), "CAST({} AS BINARY)")}
+INSERT_BATCH_BYTES = 2 * 2**20
+# Values are copied as binary literals. A plain SELECT would not reproduce values of these types: it rounds a FLOAT to
+# six digits, and returns the other types as text. So they are selected through these expressions.
+_EXACT_VALUE_EXPRESSIONS = {"float": "{} + 0e0", **dict.fromkeys(("uuid", "inet4", "inet6"), "CAST({} AS BINARY)")}
 _COLUMNS = """SELECT TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS
     WHERE TABLE_SCHEMA = {} AND IFNULL(GENERATION_EXPRESSION, '') = '' ORDER BY ORDINAL_POSITION"""
 _COUNTERS = """SELECT TABLE_NAME, AUTO_INCREMENT FROM information_schema.TABLES
     WHERE TABLE_SCHEMA = {} AND AUTO_INCREMENT IS NOT NULL"""
 
-# Each query describes one kind of the parts of a schema, in terms that all servers agree on.
+# These queries describe the columns, indexes, views, routines and triggers of a database, one line for each. They use
+# only properties that MariaDB and MySQL report identically.
 _SCHEMA_PARTS = (
     f"""SELECT CONCAT('column ', ORDINAL_POSITION, ' of ', TABLE_NAME, ': ', COLUMN_NAME, ' ',
     REPLACE(DATA_TYPE, 'geomcoll', 'geometrycoll'), IF(DATA_TYPE LIKE '%char', CHARACTER_MAXIMUM_LENGTH, ''))
@@ -35,8 +41,9 @@ _SCHEMA_PARTS = (
     "SELECT CONCAT('the routine ', ROUTINE_NAME) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}",
     "SELECT CONCAT('the trigger ', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {database}",
 )
-# A replica keeps the definer that an object has on the old server, which may be root.
-_FOREIGN_DEFINERS = """SELECT name FROM (
+# Lists the objects whose definer is not the application's account. An object that arrives by replication keeps the
+# definer that it has on the old server, which may be root.
+_OBJECTS_WITH_OTHER_DEFINER = """SELECT name FROM (
     SELECT TABLE_NAME AS name, DEFINER FROM information_schema.VIEWS WHERE TABLE_SCHEMA = {database}
     UNION SELECT ROUTINE_NAME, DEFINER FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
     UNION SELECT TRIGGER_NAME, DEFINER FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {database}
@@ -55,16 +62,17 @@ def read_columns(session: Session, database: str) -> dict[str, dict[str, str]]:
     tables: dict[str, dict[str, str]] = {table: {} for table in list_tables(session, database)}
     for table, column, data_type in session.rows(_COLUMNS.format(quoted(database)), TIMEOUT_S):
         if table in tables:
-            tables[table][column] = _EXACT_VALUES.get(data_type, "{}").format(identifier(column))
+            tables[table][column] = _EXACT_VALUE_EXPRESSIONS.get(data_type, "{}").format(identifier(column))
     return tables
 
 
 def make_inserts(target: str, rows: Iterable[tuple[bytes | None, ...]]) -> Iterator[bytes]:
-    """Yield statements that insert rows into ``target``, which is a table with its list of columns."""
+    """Yield statements that insert rows into ``target``, which has the form ``table (column, ...)``."""
     head, values = f"INSERT INTO {target} VALUES ".encode(), bytearray()  # noqa: S608
     for row in rows:
-        values += b"(%s)," % b",".join([b"NULL" if value is None else b"x'%s'" % hexlify(value) for value in row])
-        if len(values) >= INSERT_BYTES:
+        literals = [b"NULL" if value is None else b"x'%s'" % hexlify(value) for value in row]
+        values += b"(%s)," % b",".join(literals)
+        if len(values) >= INSERT_BATCH_BYTES:
             yield head + values[:-1]
             values.clear()
     if values:
@@ -92,9 +100,9 @@ class DatabasePair:
             for name in list_tables(self.source, old_name, table_type):
                 definition = self.source.run(f"SHOW CREATE {kind} {identifier(name)}", TIMEOUT_S)[0][1] or b""
                 if kind == "SEQUENCE":
-                    # Galera refuses a cache, because each member would have its own.
+                    # Galera refuses a sequence that caches values, because each member would have its own cache.
                     definition = re.sub(rb" cache \d+", b" nocache", definition)
-                # A column's default names its sequence with the database.
+                # Remove the old database's name from column defaults such as nextval(`database`.`sequence`).
                 definition = definition.replace(f"val({identifier(old_name)}.".encode(), b"val(")
                 try:
                     self.target.run(translate_definition(definition), TIMEOUT_S)
@@ -102,7 +110,7 @@ class DatabasePair:
                     raise HostError(f"{kind.lower()} {name} cannot be created: {error}") from error
 
     def copy_rows(self) -> Iterator[tuple[str, bytes]]:
-        """Yield the statements that insert the rows of the source's snapshot, each after the progress so far."""
+        """Yield pairs of a progress message and an INSERT statement, for all rows of the source's snapshot."""
         tables = read_columns(self.source, self.job.source_database)
         for number, (table, columns) in enumerate(tables.items()):
             query = f"SELECT {', '.join(columns.values())} FROM {identifier(table)}"  # noqa: S608
@@ -117,7 +125,8 @@ class DatabasePair:
         for stored_object in self._read_source_objects():
             definition = stored_object.definition
             if stored_object.kind == TRIGGER:
-                # The server returns a trigger as it was typed, perhaps with the database before its name and table.
+                # The server returns a trigger as it was typed. Its name and its table may be qualified with the old
+                # database's name, so remove that qualifier from the text before FOR EACH ROW.
                 head, *rest = re.split(rb"(?i)(\bFOR\s+EACH\s+ROW\b)", definition, maxsplit=1)
                 definition = b"".join((qualifier.sub(b"", head), *rest))
             definition = translate_definition(definition, f"{quoted(self.job.database)}@'%'")
@@ -127,21 +136,28 @@ class DatabasePair:
     def _read_source_objects(self) -> list[StoredObject]:
         """Return the old database's stored objects, without the triggers of the fence."""
         objects = stored_objects(self.source, self.job.source_database)
-        return [stored_object for stored_object in objects if not stored_object.name.startswith(own_name(self.job))]
+        return [
+            stored_object for stored_object in objects if not stored_object.name.startswith(import_name(self.job))
+        ]
 
     def compare_schemas(self) -> Iterator[str]:
-        """Describe the objects that differ. A replica skips a schema change made from another default database."""
-        old_parts = read_schema(self.source, self.job.source_database, own_name(self.job))
-        new_parts = read_schema(self.target, self.job.database, own_name(self.job))
+        """Yield a message for each difference between the two schemas.
+
+        They can differ because replication skips a schema change whose session had another default database.
+        """
+        old_parts = read_schema(self.source, self.job.source_database, import_name(self.job))
+        new_parts = read_schema(self.target, self.job.database, import_name(self.job))
         yield from (f"the cluster lacks {part}" for part in sorted(old_parts - new_parts))
-        # The copy gives a table without a primary key one.
+        # An extra primary key is expected: the import adds one to each table that has none.
         extra_parts = sorted(part for part in new_parts - old_parts if not part.startswith("the index PRIMARY "))
         yield from (f"only the cluster has {part}" for part in extra_parts)
-        for name in self.target.query(_FOREIGN_DEFINERS.format(database=quoted(self.job.database)), TIMEOUT_S):
+        for name in self.target.query(
+            _OBJECTS_WITH_OTHER_DEFINER.format(database=quoted(self.job.database)), TIMEOUT_S
+        ):
             yield f"{name} was defined during the import, and does not belong to the application's account"
 
     def compare_rows(self) -> Iterator[str]:
-        """Describe the tables that differ. The copy must stand at the position of the source's snapshot."""
+        """Yield a message for each table that differs. Replication must be paused at the source's snapshot."""
         for table, columns in read_columns(self.source, self.job.source_database).items():
             checksums = ", ".join(f"IFNULL(CRC32({value}), 'null')" for value in columns.values())
             total = f"IFNULL(SUM(CRC32(CONCAT_WS(',', {checksums}))), 0)"
@@ -154,22 +170,23 @@ class DatabasePair:
     def has_fence_triggers(self) -> bool:
         """Return whether every old table has the fence's three triggers."""
         query = f"""SELECT COUNT(*) FROM information_schema.TRIGGERS
-            WHERE TRIGGER_SCHEMA = DATABASE() AND TRIGGER_NAME LIKE '{own_name(self.job)}%'"""  # noqa: S608
+            WHERE TRIGGER_SCHEMA = DATABASE() AND TRIGGER_NAME LIKE '{import_name(self.job)}%'"""  # noqa: S608
         table_count = len(list_tables(self.source, self.job.source_database))
         return self.source.query(query, TIMEOUT_S) == [str(3 * table_count)]
 
     def read_table_ids(self) -> list[tuple[str, ...]]:
         """Return InnoDB's id of each old table. It changes when a table is emptied, rebuilt or replaced."""
         view = "INNODB_TABLES" if self.job.facts["product"] == "MySQL" else "INNODB_SYS_TABLES"
-        # InnoDB has the names of the files, in which special characters are encoded.
+        # InnoDB lists tables by their file names, in which a hyphen is encoded as @002d.
         folder = self.job.source_database.replace("-", "@002d")
         query = f"SELECT NAME, TABLE_ID FROM information_schema.{view} ORDER BY 2"  # noqa: S608
         return [row for row in self.source.rows(query, TIMEOUT_S) if row[0].startswith(f"{folder}/")]
 
     def copy_counters(self) -> None:
-        """Advance the AUTO_INCREMENT counters and the sequences to the old server's.
+        """Advance the AUTO_INCREMENT counters and the sequences to their values on the old server.
 
-        The binlog omits the values that were taken by a transaction that failed. The site may have passed them on.
+        The binlog omits the values that failed transactions have consumed. These values must not be used again,
+        because the application may already have given them to other systems.
         """
         old_name, database = self.job.source_database, self.job.database
         new_counters = {

@@ -1,6 +1,7 @@
-"""MariaDB's own replication from the old server of a live import. Everything here raises HostError.
+"""Replicate from the old server during a live import, using MariaDB's built-in replication.
 
-It uses the connection of `replication.py`, which is free because a cluster with two sites cannot import.
+`replication.py` defines a named replication connection for the link between two sites. This module reuses it, which
+is safe because a cluster with two sites cannot run a live import. All functions may raise HostError.
 """
 
 from holdfast.host.errors import HostError
@@ -12,20 +13,23 @@ from .import_state import ImportState
 from .layer_names import DOMAINS_PER_SITE
 from .replication import CONNECTION, TIMEOUT_S, read_link
 from .session import Session, quoted
-from .source_changes import own_name, source_password
+from .source_changes import import_name, source_password
 from .source_session import Position, list_tables
 
 _STATUS = f"SELECT {{}} FROM information_schema.SLAVE_STATUS WHERE Connection_name = {CONNECTION}"  # noqa: S608
 
 
 def find_resume_gtids(state: ImportState, logged_gtids: str, cluster_domain: int) -> str:
-    """Return the GTID position after which a member continues, given the position of its binlog.
+    """Return the GTID position from which this member resumes replication. ``logged_gtids`` is its binlog's position.
 
-    All members log a followed transaction with the old server's GTID, in the commit that applies it. A GTID that has
-    not changed since the copy belongs to an earlier copy.
+    Every member logs a replicated transaction under the old server's GTID, so its binlog shows how far replication
+    has come. Two kinds of logged GTIDs are ignored: those in the cluster's own domains, and ``state.stale_gtids``,
+    which are left over from an earlier attempt. For a domain without a usable GTID, the position of the copied
+    snapshot (``state.gtids``) applies.
     """
     gtids = {gtid.partition("-")[0]: gtid for gtid in filter(None, state.gtids.split(","))}
-    for gtid in set(logged_gtids.split(",")) - {*state.stale_gtids.split(","), ""}:
+    new_gtids = set(logged_gtids.split(",")) - set(state.stale_gtids.split(","))
+    for gtid in filter(None, new_gtids):
         domain = gtid.partition("-")[0]
         if not cluster_domain <= int(domain) < cluster_domain + DOMAINS_PER_SITE:
             gtids[domain] = gtid
@@ -33,7 +37,7 @@ def find_resume_gtids(state: ImportState, logged_gtids: str, cluster_domain: int
 
 
 def connect(session: Session, job: FollowJob, state: ImportState) -> None:
-    """Start replicating the old database into the application's."""
+    """Start replicating the old database into the application's database in the cluster."""
     if job.facts["product"] == "MySQL":
         start = f"MASTER_LOG_FILE = {quoted(state.file)}, MASTER_LOG_POS = {state.offset}, MASTER_USE_GTID = no"
     else:
@@ -41,15 +45,16 @@ def connect(session: Session, job: FollowJob, state: ImportState) -> None:
         gtids = find_resume_gtids(state, logged_gtids, int(domain))
         session.query(f"SET GLOBAL gtid_slave_pos = {quoted(gtids)}", TIMEOUT_S)
         start = "MASTER_USE_GTID = slave_pos"
-    # A cutover copies the values of the sequences.
+    # Sequences are not replicated. Their values are copied at the cutover instead.
     sequences = ",".join(f"{job.database}.{name}" for name in list_tables(session, job.database, "SEQUENCE"))
     for statement in (
         f"""CHANGE MASTER {CONNECTION} TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {job.tunnel_port}, MASTER_SSL = 0,
-            MASTER_USER = '{own_name(job)}', MASTER_PASSWORD = {quoted(source_password(job))},
+            MASTER_USER = '{import_name(job)}', MASTER_PASSWORD = {quoted(source_password(job))},
             MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 5, {start}""",
         f"SET default_master_connection = {CONNECTION}",
         f"SET GLOBAL replicate_rewrite_db = {quoted(f'{job.source_database}->{job.database}')}",
-        # A filter on tables would skip CREATE USER on this member only, after Galera has sent it to the others.
+        # Filter by database, not by table. With a table filter, this member would skip a CREATE USER only after
+        # Galera had already sent it to the other members.
         f"SET GLOBAL replicate_do_db = {quoted(job.database)}",
         f"SET GLOBAL replicate_ignore_table = {quoted(sequences)}",
         "START SLAVE",
@@ -58,7 +63,7 @@ def connect(session: Session, job: FollowJob, state: ImportState) -> None:
 
 
 def disconnect(session: Session) -> None:
-    """End the replication, if there is any. Its filters would otherwise stay, and apply to a later second site."""
+    """End the replication, if there is any. Clear its filters too, or they would affect a later standby site."""
     if read_link(session).address:
         session.query(f"SET default_master_connection = {CONNECTION}", TIMEOUT_S)
         session.query("STOP SLAVE", TIMEOUT_S)
@@ -68,7 +73,7 @@ def disconnect(session: Session) -> None:
 
 
 def read_lag(session: Session) -> tuple[float | None, str]:
-    """Return the lag in seconds, or else the reason why no changes arrive, if it is known."""
+    """Return ``(lag in seconds, "")``; or ``(None, last connection error)`` if no changes arrive."""
     ((lag_s, error),) = session.rows(_STATUS.format("Seconds_Behind_Master, Last_IO_Error"))
     return (float(lag_s), "") if lag_s else (None, error)
 

@@ -1,4 +1,4 @@
-"""Read the old server of a live import through its tunnel: its position in the binlog, and snapshots."""
+"""Read the old server of a live import through an SSH tunnel: its binlog position, and snapshots of its data."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -10,10 +10,11 @@ from holdfast.host.errors import HostError
 from holdfast.model.live_import import FollowJob
 
 from .session import Session, connection_options, identifier, quoted
-from .source_changes import own_name, source_password
+from .source_changes import import_name, source_password
 
 TIMEOUT_S = 60.0
-# Values arrive as they are stored. The long timeouts let a copy rest while the cluster is busy.
+# Values are returned as they are stored, without conversion. The timeouts are long, so that copying can pause while
+# the cluster is busy. Only MariaDB executes the first SQL comment, and only MySQL the second.
 _INIT_COMMAND = """SET SESSION character_set_results = binary, time_zone = '+00:00', sql_mode = '', autocommit = ON,
     sql_quote_show_create = ON, net_write_timeout = 600, wait_timeout = 600, lock_wait_timeout = 2
     /*M! , max_statement_time = 0, idle_transaction_timeout = 0 */
@@ -50,7 +51,7 @@ class SourceSession(Session):
         return pymysql.Connection(
             host="127.0.0.1",
             port=self._job.tunnel_port,
-            user=own_name(self._job),
+            user=import_name(self._job),
             password=source_password(self._job),
             database=self._job.source_database,
             connect_timeout=timeout_s,
@@ -70,7 +71,8 @@ class SourceSession(Session):
         self.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", TIMEOUT_S)
         with closing(SourceSession(self._job)) as locking_session:
             if self._job.facts["product"] == "MySQL":
-                # MySQL does not know a snapshot's position, so writes to this database must wait for a moment.
+                # MySQL does not report a snapshot's position. So block writes to this database until the snapshot
+                # has begun and the end of the binlog has been read.
                 locks = (f"{identifier(table)} READ" for table in list_tables(self, self._job.source_database))
                 locking_session.query(f"LOCK TABLES {', '.join(locks)}", TIMEOUT_S)
             self.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY", TIMEOUT_S)
@@ -97,5 +99,6 @@ class SourceSession(Session):
             finally:
                 # PyMySQL would otherwise read the rest of an abandoned result.
                 cursor._result.unbuffered_active = False
-        # Unlock the table. A schema change of the old site would wait for it, and all its queries behind that change.
+        # Release the table's metadata lock. Otherwise a schema change on the old server would wait for that lock, and
+        # would block all later queries of the table.
         self.query("ROLLBACK TO unlocked", TIMEOUT_S)

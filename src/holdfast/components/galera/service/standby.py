@@ -43,7 +43,7 @@ class Heartbeat:
 
     @property
     def token(self) -> str:
-        """The identifier of a final heartbeat; "" for any other."""
+        """An identifier of this heartbeat if it is final; otherwise ""."""
         return f"{self.term}/{self.number}" if self.is_final else ""
 
 
@@ -77,7 +77,10 @@ class Lineage:
 
 
 def may_write(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage) -> bool:
-    """Return whether the data allows writes from clients. The caller checks that the site is in charge."""
+    """Return whether ``site`` has taken over in this term, and has neither handed over nor begun to load a dump.
+
+    Clients may then write, provided that the site is in charge. The caller must check that.
+    """
     return (
         (heartbeat.site, heartbeat.term) == (site, term.number) and not heartbeat.is_final and not lineage.is_copying
     )
@@ -108,7 +111,10 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
 
 
 def standby_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, writer: Report | None) -> Step:
-    """Return the standby site's next step, once its members are read-only. ``writer`` is the other site's writer."""
+    """Return the standby site's next step, once its members are read-only.
+
+    ``writer`` is the report of the other site's member that takes writes, or None if there is none.
+    """
     is_own_data = heartbeat.site == site and not lineage.is_copying
     if heartbeat.term > term.number:
         return Step.WAIT
@@ -118,6 +124,7 @@ def standby_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
         return Step.WAIT
     if lineage.source_history == writer.details["history"]:
         return Step.FOLLOW
+    # If the other site took over at this site's final heartbeat, both had the same data then, and no copy is needed.
     return Step.REVERSE_REPLICATION if is_own_data and heartbeat.token == writer.details["token"] else Step.COPY
 
 

@@ -31,7 +31,7 @@ class RecoveryTarget:
     """The point at which a recovery ends. ``history`` is the cluster UUID of the data to recover (see `catalog.py`).
 
     The recovery ends before the transaction ``before_number``, if that is set. Otherwise it ends before the Unix time
-    ``before_time``, if that is set, or else at the end of the history. ``folder`` is set only if the backups are
+    ``before_time``, if that is set, or else after the last transaction. ``folder`` is set only if the backups are
     another site's, and names the folder in which they are stored.
     """
 
@@ -68,7 +68,7 @@ class Restore:
 
     - ``request``: the recovery target as the operator gave it, such as "latest".
     - ``planned_at``: when the restore was planned. This also serves as its identifier.
-    - ``old_history``: the history that the restore ends.
+    - ``old_history``: the cluster UUID of the data that the restore replaces.
     - ``target`` and ``target_time``: the recovery target that the request resolves to, and its time.
     - ``description``: the DROP statement before which the recovery ends, if one was requested. In the phase
       `DAMAGED`, it is the reason why the record cannot be read.
@@ -109,12 +109,15 @@ class UnsafeTables:
     keyless: tuple[str, ...] = ()
 
 
-NO_TABLES = UnsafeTables()
+NO_UNSAFE_TABLES = UnsafeTables()
 
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """A server's differences from the design, one phrase each. ``error``: why the check is failing now."""
+    """How a server's settings and accounts differ from the desired ones, with one message for each difference.
+
+    ``error`` is the reason why the comparison failed, or "".
+    """
 
     settings: tuple[str, ...] = ()
     accounts: tuple[str, ...] = ()
@@ -163,9 +166,9 @@ class MemberState:
     trouble: str = ""
     # A description of a change that the member has been applying for a long time, or "" (`survey.py`).
     slow_change: str = ""
-    tables: UnsafeTables = NO_TABLES
+    tables: UnsafeTables = NO_UNSAFE_TABLES
     drift: Drift | None = None
-    # The facts of `host/limits.py`. Like ``drift``, they are sent only to probes.
+    # How full the AUTO_INCREMENT columns are (`host/limits.py`). Like ``drift``, this is sent only to health probes.
     limits: dict[str, str] | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()

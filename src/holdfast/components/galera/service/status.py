@@ -1,10 +1,10 @@
-"""Serve this member's health, and ensure that there is a writer: galera-tool status FACTS
+"""Serve this member's health, and ensure that one member is the writer: galera-tool status FACTS
 
 - ``/writer`` and ``/replica`` answer 200 when this member may take clients in that role, and 503 otherwise.
-  ``/serves`` does the same for either role, but answers 200 only at the site in charge. While a switchover drains
+  ``/serves`` does the same for either role, but never answers 200 at a standby site. While a switchover drains
   this member, all three answer 404 instead of 200.
-- ``/state`` returns this member's `MemberState` as JSON. It includes the server's differences from the design (drift)
-  only if the request has the header ``Holdfast-Drift``. A member that runs Holdfast 1.0.0 ignores that header.
+- ``/state`` returns this member's `MemberState` as JSON. It includes the server's configuration drift only if the
+  request has the header ``Holdfast-Drift``. A member that runs Holdfast 1.0.0 ignores that header.
 - ``/metrics`` is for Prometheus.
 """
 
@@ -50,12 +50,12 @@ from .survey import ServerSurvey
 
 REQUEST_TIMEOUT_S = 5.0
 POLL_S = 0.2
-# How long the last status is valid before the server counts as hung. The time is generous, because on a busy host an
+# The server counts as hung when its last status is older than this. The limit is generous, because on a busy host an
 # answer takes over a second, and routers end all sessions of a writer that seems dead. (A server that has exited is
 # noticed at once.)
 STATUS_VALID_S = 3.0
-# How often the cluster's members are recorded.
-RECORD_MEMBERS_S = 20.0
+# How often the list of the cluster's members is written to disk, even if it has not changed.
+MEMBERSHIP_RECORD_INTERVAL_S = 20.0
 # How often the metrics are refreshed. This is the shortest interval at which Prometheus scrapes.
 METRICS_INTERVAL_S = 5.0
 # A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
@@ -108,8 +108,8 @@ class MemberMonitor:
 
     def reconcile(self) -> None:
         """Poll the server's status, and act on it."""
-        # Read the primary component before the status. Otherwise an older status could mark this member as synced in
-        # a newer component.
+        # Read the id of the primary component (Galera's group of members with a quorum) before the status. Otherwise
+        # an older status could mark this member as synced in a newer component.
         view_id = ""
         if view := load_last_view():
             _, view_id, _ = view
@@ -184,6 +184,7 @@ class MemberMonitor:
             print(f"this member is corrupt: {self.substitute} is the writer now", flush=True)
 
     def _find_substitute(self, server: ServerStatus) -> str:
+        """Return a healthy replica that can take over if this member's data is corrupt; otherwise ""."""
         if not read_damage():
             return ""
         others = fetch_states(self.facts, [name for name in self.facts.other_members if name in server.members])
@@ -207,7 +208,8 @@ class MemberMonitor:
         """
         starting_state, now_s = self._read_starting_state(), time.monotonic()
         pid = starting_state.joiner_pid
-        # A joiner that has received a complete SST needs no donor any more, and may have the last copy of the data.
+        # No donor is needed if no server is joining, or if the joiner has received its full state transfer (SST).
+        # Such a joiner must not be killed, because it may have the last copy of the data.
         if pid in (None, server_pid()) or (SST_RECEIVED_FILE.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
             self._donor_seen_s = now_s
         elif now_s - self._donor_asked_s > QUORUM_WAIT_S:
@@ -230,7 +232,7 @@ class MemberMonitor:
             return
         membership = read_membership_record(self.facts)
         is_unchanged = (server.members, view_id) == (membership.members, membership.synced_view_id)
-        if is_unchanged and time.monotonic() - self._recorded_at_s < RECORD_MEMBERS_S:
+        if is_unchanged and time.monotonic() - self._recorded_at_s < MEMBERSHIP_RECORD_INTERVAL_S:
             return
         self._recorded_at_s = time.monotonic()
         membership = MembershipRecord(
@@ -249,7 +251,7 @@ class MemberMonitor:
         """
         with suppress(HostError), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
-            session.query(_MEMBERS_QUERY, RECORD_MEMBERS_S)
+            session.query(_MEMBERS_QUERY, MEMBERSHIP_RECORD_INTERVAL_S)
             records.write(self.facts.membership_file, membership)
 
     def role(self) -> str:
@@ -283,7 +285,7 @@ class MemberMonitor:
         state = replace(self._build_server_state(ended_histories), restore=restore if restore.phase else None)
         if state.phase != READY:
             # The state of a `READY` member stays exactly as `run.py` published it, so that all members choose the
-            # bootstrapping member from the same facts.
+            # bootstrapping member from the same information.
             state = replace(state, damage=read_damage())
         # `restore.py` gives ``archived_restore`` a description only if no repository received all of the binlog.
         return replace(

@@ -1,7 +1,7 @@
 """Access to the backup repositories.
 
 All access goes through the *store*, the program that `GaleraFacts.store_program` names. Its subcommand `keep`
-uploads, `bring` downloads, and `kept` lists the contents of each repository ("place").
+uploads, `bring` downloads, and `kept` lists the contents of each repository. The listing calls a repository "place".
 
 Only root can open the repositories. Commands that touch the server's folders run as the server's user.
 """
@@ -22,7 +22,7 @@ from .facts import NAMES, GaleraFacts
 # Raises the limit of 1,024 open files, because mariadb-backup keeps the files of all tables open.
 _WITH_MAX_OPEN_FILES = ("bash", "-c", 'ulimit -S -n hard && exec "$@"', "-")
 AS_SERVER_USER = (*_WITH_MAX_OPEN_FILES, *NAMES.as_user)
-# Every layer but the first has repositories under its own name.
+# A cluster can have several MariaDB layers. The first one uses the default repositories, and has no `NAMES.layer`.
 _LAYER_OPTIONS = (f"--layer={NAMES.layer}",) if NAMES.layer else ()
 # The name that identifies this database's backups in the store.
 OWNER = "galera"
@@ -40,7 +40,8 @@ def query_tool(*argv: str) -> Any:
 
 def upload(facts: GaleraFacts, repository: str, kind: str, name: str, tags: Iterable[str], *command: str) -> None:
     """Run a command as the server's user, and store its stdout in a repository. Raises HostError."""
-    # The server's user chooses the names of binlog files. As an option, one could select another layer's repository.
+    # The server's user controls the names of binlog files. The store would parse a name that begins with "-" as an
+    # option, which could select another layer's repository.
     if name.startswith("-"):
         raise HostError(f"{name!r} is not the name of a binlog file")
     stream = (repository, OWNER, kind, name, *tags)
@@ -62,4 +63,4 @@ def read_catalog(facts: GaleraFacts, folder: str | None = None) -> tuple[tuple[C
 
 def _source_options(folder: str | None) -> tuple[str, ...]:
     """Return the options that select this layer's repositories, in the ``folder`` of another site if any."""
-    return (*_LAYER_OPTIONS, *(("--from", folder) if folder else ()))
+    return (*_LAYER_OPTIONS, "--from", folder) if folder else _LAYER_OPTIONS

@@ -29,9 +29,10 @@ _LIST_QUERIES = (
 # they are variables of the session that created the object.
 _CHARSET = ("character_set_client", "collation_connection")
 _COLUMNS = {VIEW: ("definition", *_CHARSET), EVENT: ("sql_mode", "time_zone", "definition", *_CHARSET)}
-_OTHER_COLUMNS = ("sql_mode", "definition", *_CHARSET)
-# MySQL ignores this prefix, so a session on such a server must set the variable itself.
-_UNCONVERTED = "/*M! SET STATEMENT character_set_results = binary FOR */"
+_ROUTINE_AND_TRIGGER_COLUMNS = ("sql_mode", "definition", *_CHARSET)
+# Makes MariaDB return a definition without converting its character set. MySQL ignores this prefix, so a session on a
+# MySQL server must set character_set_results itself.
+_BINARY_RESULTS_PREFIX = "/*M! SET STATEMENT character_set_results = binary FOR */"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,9 +56,9 @@ def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
         row for query in _LIST_QUERIES for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)
     ]
     for kind, name in kinds_and_names:
-        show_statement = f"{_UNCONVERTED} SHOW CREATE {kind} {identifier(database, name)}"
+        show_statement = f"{_BINARY_RESULTS_PREFIX} SHOW CREATE {kind} {identifier(database, name)}"
         _, *row = source.run(show_statement, DATA_TIMEOUT_S)[0]
-        columns = _COLUMNS.get(kind, _OTHER_COLUMNS)
+        columns = _COLUMNS.get(kind, _ROUTINE_AND_TRIGGER_COLUMNS)
         values = {column: value or b"" for column, value in zip(columns, row, strict=False)}
         definition = values.pop("definition")
         assignments = ", ".join(f"{column} = {quoted(value.decode())}" for column, value in values.items())
@@ -77,7 +78,7 @@ def create_all(objects: Sequence[StoredObject], open_session: Callable[[], Sessi
     """
     errors = {stored_object: error for stored_object in objects if (error := _create(stored_object, open_session()))}
     if 0 < len(errors) < len(objects):
-        # A view may depend on a view or function that was created later.
+        # Retry the failed objects while there is progress: a view may depend on an object later in the list.
         create_all(list(errors), open_session)
         return
     for stored_object, error in errors.items():

@@ -1,4 +1,4 @@
-"""Decide what a member does when it is alive but stuck.
+"""Decide what a member does when its server is running but stuck.
 
 Galera evicts only silent members. If a member stays connected but applies no changes, flow control pauses all writes.
 So such a member withdraws, provided that the healthy members keep a quorum without it:
@@ -15,9 +15,9 @@ from enum import Enum
 
 from .state import MemberState
 
-# A member reports that it pauses the others after `REPORT_PAUSING_AFTER_S`, and stands aside after
-# `STAND_ASIDE_AFTER_S`. In between, the members see each other's reports. A member that reports trouble does not
-# count as healthy in `is_dispensable`, so two members never stand aside for the same large change.
+# A member that has paused the others for `REPORT_PAUSING_AFTER_S` reports this as trouble. It stands aside only after
+# `STAND_ASIDE_AFTER_S`, so the members have time to see each other's reports. A member that reports trouble does not
+# count as healthy in `is_dispensable`. This keeps two members from standing aside for the same large transaction.
 REPORT_PAUSING_AFTER_S, STAND_ASIDE_AFTER_S = 1.0, 3.0
 # The leaky bucket of `update_pausing` drains this many times faster than it fills. So its level rises only if the
 # member pauses the others for more than 3/4 of the time.
@@ -41,7 +41,7 @@ class StuckSigns:
 
     - ``disk_fault``: what is wrong with its disk, or "".
     - ``silent_s``: how long it has not answered.
-    - ``pausing_s``: the level of the leaky bucket of `update_pausing`.
+    - ``pausing_s``: how long it has recently paused the others, as computed by `update_pausing`.
     - ``aside_pausing_s``: how long it has kept pausing the others while standing aside; None if it does not stand
       aside.
     - ``caught_up_s``: how long its receive queue has been short.
@@ -81,6 +81,9 @@ def choose_remedy(signs: StuckSigns) -> tuple[Remedy, str]:
 def is_dispensable(
     own_name: str, component: Collection[str], arbitrator_count: int, others: Iterable[MemberState]
 ) -> bool:
-    """Return whether the healthy members keep a quorum of the primary ``component`` without this member."""
+    """Return whether the healthy members keep a quorum without this member.
+
+    ``component`` names the members of Galera's primary component, which is the group that now has the quorum.
+    """
     healthy_count = sum(bool(member.role) and not member.trouble and own_name in member.members for member in others)
     return healthy_count > 0 and 2 * (healthy_count + arbitrator_count) > len(component)

@@ -3,8 +3,8 @@
 A table is unsafe if it is not InnoDB or has no primary key. The server refuses to create such tables, but older ones
 may exist, and CREATE TABLE … SELECT bypasses that check.
 
-The same thread keeps the limit for temporary files below the free space of the data disk, and measures how much
-of their range the keys have used.
+The same thread keeps the limit for temporary files below the free space of the data disk. It also measures how
+close the AUTO_INCREMENT columns, called *keys* here, are to their maximum values.
 """
 
 import math
@@ -21,7 +21,7 @@ from holdfast.host.waiting import FOREVER, polls
 from .facts import DATA, NAMES, read_options
 from .key_query import KEYS_QUERY
 from .session import Session
-from .state import NO_TABLES, UnsafeTables
+from .state import NO_UNSAFE_TABLES, UnsafeTables
 
 POLL_S, TIMEOUT_S = 5.0, 60.0
 # A scan opens every table, so it runs only after a schema change, and at most this often.
@@ -39,6 +39,7 @@ _TABLES = f"""SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE, COALESCE(TABLE_ROWS, 0) F
 _TABLES_WITH_KEY = (
     f"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE {_USER_SCHEMAS} AND COLUMN_KEY = 'PRI'"  # noqa: S608
 )
+# Returns the number of the last commit, and the count of schema changes.
 _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
     SUM(IF(VARIABLE_NAME LIKE 'COM%', VARIABLE_VALUE, 0)) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME IN ('WSREP_LAST_COMMITTED', 'COM_CREATE_TABLE', 'COM_ALTER_TABLE', 'COM_RENAME_TABLE',
@@ -103,11 +104,11 @@ class ServerSurvey:
 
     - ``slow_change``: the change that the server has been applying since the previous poll, or "".
     - ``tables``: the unsafe tables that the last scan found.
-    - ``limits``: the facts of `host/limits.py` for the fullest keys.
+    - ``limits``: the usage of the keys that are closest to their maximum, as `limits.track_shares` returns it.
     """
 
     def __init__(self, parameters_file: Path) -> None:
-        self.slow_change, self.tables = "", NO_TABLES
+        self.slow_change, self.tables = "", NO_UNSAFE_TABLES
         self._session, self._parameters_file = Session(), parameters_file
         self._position = self._schema_change_count = ""
         self._appliers = set[str]()
@@ -138,8 +139,8 @@ class ServerSurvey:
         is_stalled, self._position = position == self._position, position
         previous_appliers, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
         self.slow_change = describe_long_change(previous_appliers & self._appliers) if is_stalled else ""
-        is_due = schema_change_count != self._schema_change_count or self.tables.unreplicated
-        if is_due and time.monotonic() - self._scanned_at_s > TABLE_SCAN_INTERVAL_S:
+        is_scan_needed = schema_change_count != self._schema_change_count or self.tables.unreplicated
+        if is_scan_needed and time.monotonic() - self._scanned_at_s > TABLE_SCAN_INTERVAL_S:
             self._scanned_at_s = time.monotonic()
             self.tables = summarize_tables(find_unsafe_tables(self._session))
             self._schema_change_count = schema_change_count

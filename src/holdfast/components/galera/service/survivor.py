@@ -29,7 +29,7 @@ from .run import recover_position
 from .store import read_catalog
 
 # A member may consider itself synced this long after the others have continued without it (evs.inactive_timeout).
-UNNOTICED_S = 5.0
+EVICTION_NOTICE_S = 5.0
 
 
 def format_time(unix_time: float) -> str:
@@ -50,9 +50,8 @@ def assess(facts: GaleraFacts) -> None:
         )
     if state.cluster in state.ended_histories:
         raise HostError(f"the data on {facts.host} is obsolete: it is from before a restore")
-    print(
-        f"{facts.host} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost"
-    )
+    complete_until = format_time(synced_at - EVICTION_NOTICE_S)
+    print(f"{facts.host} has the commits up to {complete_until} UTC; any later ones may be lost")
     if state.damage:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     catalog, errors = read_catalog(facts) if facts.store_program else ((), {})
@@ -65,7 +64,7 @@ def assess(facts: GaleraFacts) -> None:
 def compare_with_archive(
     catalog: Sequence[CatalogEntry], history: str, last_transaction: int, synced_at: float
 ) -> str:
-    """Describe whether the backups have newer data than this member, in its own ``history`` or in a later one."""
+    """Describe whether the backups have newer data than this member, whose cluster UUID is ``history``."""
     if not catalog:
         return "there is no archived binlog to compare with"
     newer_times = []
@@ -91,7 +90,8 @@ def detach(_facts: GaleraFacts) -> None:
     # The directory of the server's socket was removed when its unit stopped.
     commands.output(("systemd-tmpfiles", "--create", NAMES.tmpfiles_name), 60.0)
     commands.become_user(USER)
-    files.replace(ABANDONED_HISTORY_FILE, recover_position()[0])
+    cluster_uuid, _ = recover_position()
+    files.replace(ABANDONED_HISTORY_FILE, cluster_uuid)
     files.remove(LAST_VIEW)
 
 

@@ -40,6 +40,7 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
     new_writer = choose_successor(fetch_states(facts, facts.other_members), target)
     try:
         persistent_ids = find_persistent_sessions(session)
+        # Until the marker expires, this member's health check tells the routers to send it no new sessions.
         records.write(facts.drain_file, DrainMarker(time.monotonic() + ROUTER_NOTICE_S + 2 * DRAIN_S))
         time.sleep(ROUTER_NOTICE_S)
         busy_count = drain(session, persistent_ids)
@@ -100,7 +101,8 @@ def drain(session: Session, persistent_ids: set[str]) -> int:
 
 if __name__ == "__main__":
     try:
+        target_host = sys.argv[2] if len(sys.argv) > 2 else ""
         with closing(Session()) as local_session:
-            print(switch_over(read_facts(sys.argv[1]), local_session, "".join(sys.argv[2:3])))
+            print(switch_over(read_facts(sys.argv[1]), local_session, target_host))
     except HostError as error:
         sys.exit(f"the switchover failed: {error}")
