@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from holdfast.components.gluster.build import UPKEEP
+from holdfast.components.gluster.build import UPKEEP_NAME
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 
@@ -43,7 +43,7 @@ def failed_create(site: LabCluster) -> Iterator[None]:
     chattr = f"find {COPY}/../.glusterfs/?? -type d -print0 | xargs -0 chattr"
     links, upload = f"stat --format=%h {COPY}/refused", f"{FOLDER}/refused"
     # Nothing earlier must be the reason for the repair: a new brick process, then its counters.
-    everywhere(f"systemctl start {UPKEEP}; systemctl start {UPKEEP}")
+    everywhere(f"systemctl start {UPKEEP_NAME}; systemctl start {UPKEEP_NAME}")
     try:
         everywhere(f"{chattr} +i")
         # Only its first lookup would make the engine try again.

@@ -1,4 +1,4 @@
-"""The shared folder's parts on one host: the mount, and the brick if the host has one.
+"""The packages, files and units (*parts*) of the shared folder on one host: the mount, and the brick if it has one.
 
 A brick is one server's copy of all files. The bricks together form the volume, which every host mounts.
 """
@@ -44,9 +44,9 @@ from holdfast.model.volumes import is_volume
 # kernel's range of ephemeral ports.
 PORT, BRICK_PORT, WITNESS_PORT = 24007, 24010, 24011
 SERVER_UNIT, MOUNT_UNIT = "glusterd.service", "holdfast-files.service"
-RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
-UPKEEP, SCRUB_UNIT = "holdfast-files-upkeep", "holdfast-files-scrub.service"
-WITNESS, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
+RELAY_NAME, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
+UPKEEP_NAME, SCRUB_UNIT = "holdfast-files-upkeep", "holdfast-files-scrub.service"
+WITNESS_NAME, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
 UNIT_FOLDER = "/etc/systemd/system"
 SETTINGS_FILE = "/etc/glusterfs/holdfast.json"
 PROGRAM, IS_DUE_SCRIPT = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
@@ -111,9 +111,10 @@ WRITE_BEHIND = {
     "performance.aggregate-size": "1MB",
     "performance.write-behind-window-size": "4MB",
 }
-# A brick knows only a request's UID, so it would refuse a container's root, which is unprivileged on the host. Each
-# client's kernel checks all permissions anyway (default_permissions), and knows about user namespaces.
-FOR_CONTAINERS = {"features.acl": "off"}
+# Turn off the bricks' permission checks. A brick sees only a request's UID, so it would refuse a container's root
+# user, who is unprivileged on the host. This is safe, because each client's kernel checks all permissions anyway
+# (default_permissions), and takes user namespaces into account.
+CONTAINER_OPTIONS = {"features.acl": "off"}
 # With these caches on, the next holder of a lock may not see what the previous holder wrote.
 CACHE_OPTIONS = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
@@ -185,7 +186,7 @@ def _render_settings(context: Context) -> str:
     if folder_options.write_behind:
         options |= WRITE_BEHIND
     if _has_container_volumes(context):
-        options |= FOR_CONTAINERS
+        options |= CONTAINER_OPTIONS
     settings = {
         "volume": layer.name,
         "own": context.host.name,
@@ -212,17 +213,17 @@ def _server_parts() -> Iterator[Part]:
     yield systemd_drop_in(SERVER_UNIT, _render("glusterd.service.j2", brick_port=BRICK_PORT, bricks=BRICKS))
     for phase, arguments in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/add-brick/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
-    # glusterd considers the brick's port busy while closed connections linger on it.
+    # Kill closed connections that linger on the brick's port, or glusterd would consider that port busy.
     free_port = f"ss --kill --tcp state connected exclude established sport = :{BRICK_PORT}"
     yield File(f"{HOOKS}/start/pre/S50holdfast", f"#!/bin/sh\nexec {free_port}\n", mode=0o755)
     scrub = _render("scrub.service.j2", server=SERVER_UNIT, mount=MOUNT_UNIT)
     yield File(f"{UNIT_FOLDER}/{SCRUB_UNIT}", scrub)
     # The timeout is long, because the brick is compared with the others before it starts.
     yield Unit(SERVER_UNIT, timeout_s=3600.0, loads_data=True)
-    yield File(IS_DUE_SCRIPT, _render("is_due.sh.j2", upkeep=UPKEEP), mode=0o755)
+    yield File(IS_DUE_SCRIPT, _render("is_due.sh.j2", upkeep=UPKEEP_NAME), mode=0o755)
     upkeep = _render("upkeep.service.j2", server=SERVER_UNIT, is_due=IS_DUE_SCRIPT)
-    yield File(f"{UNIT_FOLDER}/{UPKEEP}.service", upkeep)
-    yield from running_unit(f"{UPKEEP}.timer", _render("upkeep.timer.j2"))
+    yield File(f"{UNIT_FOLDER}/{UPKEEP_NAME}.service", upkeep)
+    yield from running_unit(f"{UPKEEP_NAME}.timer", _render("upkeep.timer.j2"))
 
 
 def _credential_links() -> Iterator[Part]:
@@ -235,8 +236,8 @@ def _credential_links() -> Iterator[Part]:
 def _witness_parts() -> Iterator[Part]:
     """Yield the on-demand service that answers other servers before their bricks start, and receives bulk loads."""
     service = _render("witness@.service.j2", bricks=BRICKS)
-    yield File(f"{UNIT_FOLDER}/{WITNESS}@.service", service)
-    yield from running_unit(f"{WITNESS}.socket", _render("witness.socket.j2", port=WITNESS_PORT))
+    yield File(f"{UNIT_FOLDER}/{WITNESS_NAME}@.service", service)
+    yield from running_unit(f"{WITNESS_NAME}.socket", _render("witness.socket.j2", port=WITNESS_PORT))
 
 
 def _mount_parts(context: Context) -> Iterator[Part]:
@@ -245,8 +246,8 @@ def _mount_parts(context: Context) -> Iterator[Part]:
     The client's configuration names no server. Adding or removing a host therefore does not restart the client, and
     files stay open.
     """
-    volume, socket_unit = context.layer.name, f"{RELAY}.socket"
-    yield File(f"{UNIT_FOLDER}/{RELAY}@.service", _render("relay@.service.j2", port=PORT))
+    volume, socket_unit = context.layer.name, f"{RELAY_NAME}.socket"
+    yield File(f"{UNIT_FOLDER}/{RELAY_NAME}@.service", _render("relay@.service.j2", port=PORT))
     unit_text = _render("relay.socket.j2", socket=SOCKET)
     yield from running_unit(socket_unit, unit_text)
     variables = {"volume": volume, "relay": socket_unit, "socket": SOCKET, "path": mount_point(volume)}
@@ -272,8 +273,9 @@ def _folder_steps(context: Context) -> Iterator[Part]:
         if context.host.name not in app.hosts:
             continue
         for name, path in shared_folder_paths(context.spec, app).items():
-            owner = (first_container_id(app),) * 2 if is_volume(name) else (application_uid(app),)
-            argv = (PROGRAM, "folder", MOUNT_UNIT, path, *map(str, owner))
+            # A container's volume gets a UID and a GID; any other folder gets only a UID.
+            owner_ids = [first_container_id(app)] * 2 if is_volume(name) else [application_uid(app)]
+            argv = (PROGRAM, "folder", MOUNT_UNIT, path, *map(str, owner_ids))
             check_argv = (PROGRAM, "has", path)
             yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 

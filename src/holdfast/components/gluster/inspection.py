@@ -1,4 +1,4 @@
-"""Inspect whether the shared folder holds up requests."""
+"""Find out for `holdfast diagnose` whether the shared folder is hanging, slow or full."""
 
 from functools import partial
 
@@ -9,7 +9,8 @@ from holdfast.model.probes import Answer, Call
 
 # All access blocks for 3 s after a server dies, so only a longer silence counts as a hang.
 HANG_S, SLOW_LOOKUP_S = 3.5, 0.5
-FULL_SHARE = 0.995
+# The folder counts as full when this fraction of its space or inodes is used.
+FULL_FRACTION = 0.995
 
 
 def inspections(context: Context) -> tuple[Inspection, ...]:
@@ -29,8 +30,8 @@ def read_folder(answer: Answer, host: str) -> Observation:
     if answer["lookup_s"] >= SLOW_LOOKUP_S:
         suspects.append(Suspect(Strength.SATURATED, f"{name} is slow: it takes {lookup_ms:.0f} ms to look up a name"))
     for resource in ("space", "inodes"):
-        if answer[resource] >= FULL_SHARE:
-            # GlusterFS reports its reserve as used, so the disk itself may still have some left.
+        if answer[resource] >= FULL_FRACTION:
+            # GlusterFS reports its reserve as used, so the disk itself may not be completely full.
             summary = f"{name} refuses uploads: the disk of one of its copies is short of {resource}"
             suspects.append(Suspect(Strength.SATURATED, summary, (), "holdfast host exec all -- df -h /var/lib"))
     figures = (f"{lookup_ms:.1f} ms for a lookup", f"{1 - answer['space']:.0%} available")

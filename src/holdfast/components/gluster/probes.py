@@ -24,9 +24,9 @@ def explain_irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
 
     While another member is unhealthy, this member's brick may be the only one that has all files.
 
-    A member that is healing (`Reading.is_full_copy`) does not block the replacement. Healing is reported only while
-    every brick is reachable. So the replacement server is probably receiving its files already, and must be allowed
-    to finish.
+    A member that is healing (`Reading.is_full_copy`) does not count as unhealthy. Healing is reported only while
+    every brick is reachable, including the one to be replaced. That probably means that the replacement has already
+    begun, and the new server must be allowed to finish receiving its files.
     """
     unhealthy_hosts = [
         member.host

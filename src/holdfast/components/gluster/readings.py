@@ -1,4 +1,4 @@
-"""Turn the output of the probe into a reading."""
+"""Turn the output of `gluster-tool status` into a `Reading`: the health of the shared folder on one host."""
 
 import json
 from typing import Any
@@ -36,7 +36,8 @@ def read_folder(output: Output, brick_host: str) -> Reading:
     reachable = [name for name, is_reachable in reachability.items() if is_reachable is True]
     unreachable = [name for name, is_reachable in reachability.items() if is_reachable is False]
     facts = {"copies": str(len(reachable)), "waiting": str(pending_heals)}
-    due_scrub, last_scrub = (answer.get("scrub", {}).get(key, {}) for key in ("due", "last"))
+    scrubs = answer.get("scrub", {})
+    due_scrub, last_scrub = scrubs.get("due", {}), scrubs.get("last", {})
     if last_scrub:
         facts |= {"scrubbed": f"{last_scrub['age_s'] / 3600:.0f} h ago", "healed": str(last_scrub["healed"])}
     if len(reachable) < min(MAJORITY, len(reachability)):

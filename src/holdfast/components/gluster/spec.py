@@ -1,4 +1,4 @@
-"""The options of a shared folder, with their validation, weaknesses and outages."""
+"""The options of a shared folder, their validation, warnings about risky choices, and the outages to expect."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,8 @@ from holdfast.model.folders import SharedFolderOptions, application_uid, applica
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Layer, Problem, Spec
 
-# A quorum is two of three, so only one side of a network partition accepts writes.
+# A brick is one server's copy of the files. Writes need two of the three bricks, so only one side of a network
+# partition accepts them.
 BRICK_COUNT = 3
 MAJORITY = 2
 # The measured time from the death of a server until the others continue without it (5.2 s), rounded up.
@@ -63,7 +64,8 @@ def _check_applications(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report a zone that holds a majority of the bricks."""
     if majority_zone := spec.majority_zone(layer.hosts):
-        zone, host_names = majority_zone[0], ", ".join(majority_zone[1])
+        zone, zone_hosts = majority_zone
+        host_names = ", ".join(zone_hosts)
         message = (
             f"{host_names} share zone {zone}: if that zone fails, no file of {layer.name} can be read or written"
         )

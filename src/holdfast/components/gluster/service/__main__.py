@@ -1,4 +1,4 @@
-"""gluster-tool: the volume of shared files on a server.
+"""gluster-tool: manage the GlusterFS volume of shared files, and this server's brick (its copy of the files).
 
 gluster-tool prepare                before GlusterFS starts: restore this server's identity, repair its state
 gluster-tool reload PID             make the running glusterd reread the list of servers
@@ -11,9 +11,9 @@ gluster-tool survivor assess|detach assess: report how current the last survivin
                                     detach: separate that brick from the lost ones
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
 gluster-tool reindex --due          before a brick is added: record that a reindex is due
-gluster-tool upkeep UNIT            if due: restart a crashed brick, finish a reindex, scrub, or restore handles
+gluster-tool upkeep UNIT            do any maintenance that is due, such as restarting a crashed brick or a scrub
 gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
-gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
+gluster-tool relay PORT             connect the client's socket (stdin and stdout) to a server that answers
 gluster-tool mount UNIT             mount the folder as soon as enough servers answer
 gluster-tool folder UNIT PATH UID [GID]   create the folder of an application
 gluster-tool has PATH               succeed if the folder is mounted and has this directory; fail if the client hangs
@@ -55,7 +55,8 @@ def run_maintenance(unit: str) -> None:
         reindex()
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
-    # On a full disk no handle (see `handles.py`) can be created, so the brick would be walked repeatedly in vain.
+    # A handle is GlusterFS's internal link to a file (see `handles.py`). Missing ones cannot be created on a full
+    # disk, so the search for them waits until there is free space.
     if handles.DUE_MARKER.exists() and has_brick() and has_free_space():
         scrubbing.restore_handles()
         handles.DUE_MARKER.unlink()

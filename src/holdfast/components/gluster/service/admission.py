@@ -1,6 +1,8 @@
 """Compare a brick with the others before it is served, because its disk may have been reverted to a snapshot.
 
-GlusterFS marks the changes that a brick misses while it is offline, but not data that the brick had and then lost.
+When a brick misses a change while it is offline, the other bricks record that in an extended attribute (a *mark*).
+But GlusterFS does not notice data that a brick once had and then lost.
+
 This module asks the other bricks to mark such entries (files, links and directories) as if this brick had missed a
 change. Clients then read those entries only from the other bricks, and self-heal replaces the local versions.
 """
@@ -185,8 +187,9 @@ def _request_heal(brick: Path, entry: StaleEntry) -> None:
     # marked the directory, so set the counter on this brick.
     for local_brick_name in {peer.requester_brick for peer, counters in entry.sources.items() if counters.entries}:
         os.setxattr(path, mark_of(local_brick_name), PendingCounters(data=1).pack(), follow_symlinks=False)
-    # Index files must be hard links to a base file: only then do clients stop trusting the sizes and modes in a
-    # directory listing. There is one base file for each gfid prefix, to stay below the file system's limit of links.
+    # Clients must not trust the sizes and modes in this brick's directory listings until it is healed. They notice a
+    # pending heal only if the index file is a hard link to a base file. There is one base file for each gfid prefix,
+    # to stay below the file system's limit of links.
     base = brick / HEAL_INDEX / f"xattrop-{gfid[:2]}"
     base.touch(mode=0)
     with suppress(FileExistsError):

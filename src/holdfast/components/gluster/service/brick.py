@@ -1,9 +1,9 @@
-"""gluster-brick: the commands that involve the bricks of other servers.
+"""gluster-brick: the commands that involve other servers' bricks. A brick is one server's copy of the shared files.
 
 gluster-brick admit          before this server's brick starts: compare it with the others
 gluster-brick witness        answer another server that compares its brick with this one; stdin is the connection
 gluster-brick load DIR NEW   copy the local directory DIR to the path NEW in a shared folder, straight to all bricks
-gluster-brick current        succeed if this server's brick lacks nothing, and so may be read instead of the mount
+gluster-brick current        succeed if this server's brick is up to date, and so may be read instead of the mount
 gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
 """
 

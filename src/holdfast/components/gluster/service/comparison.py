@@ -2,7 +2,8 @@
 
 GlusterFS notices only operations that failed for a client. It does not notice data that a disk has lost or changed.
 In a scrub, the bricks vote on each difference: the version of the majority wins, and the bricks with another version
-are the losers. For GlusterFS's marks, see `healing.py`.
+are the losers. A *mark* is the extended attribute by which GlusterFS records that a brick has missed a change (see
+`healing.py`).
 """
 
 import errno
@@ -126,7 +127,7 @@ def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple
             elif attempts[path] >= MAX_ATTEMPTS and is_overdue:
                 failed_paths.add(path)
             else:
-                if not attempts[path] and not is_marked_by_engine(mounts, path, versions):
+                if not attempts[path] and not is_marked_by_gluster(mounts, path, versions):
                     unmarked_paths.add(path)
                 to_repair[path] = versions
                 attempts[path] += 1
@@ -137,7 +138,7 @@ def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple
 
 
 def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], quarantined: dict[Path, Versions]) -> None:
-    """Quarantine the outvoted versions, then replace them with the majority's version. Raises OSError.
+    """Save the outvoted versions in the quarantine folder, then replace them with the majority's. Raises OSError.
 
     ``quarantined``: the differences whose losing versions are already in the quarantine; updated in place.
     """
@@ -147,16 +148,17 @@ def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], quarantined: dict
         holders = [brick for brick, version in versions.items() if version != MISSING]
         if holders == [mounts.local_brick] and handles.is_unfinished(local_mount / path):
             handles.remove(local_mount, local_mount / path)
-        elif is_marked_by_engine(mounts, path, versions):
+        elif is_marked_by_gluster(mounts, path, versions):
             heal(mounts, path)
         elif losing_bricks := find_outvoted_bricks(versions):
             losers[path] = losing_bricks
-    copies = dict[str, tuple[Path, list[Path]]]()
+    to_quarantine = dict[str, tuple[Path, list[Path]]]()
     for path, losing_bricks in losers.items():
         for brick in losing_bricks:
             if _has_contents(to_repair[path][brick]) and quarantined.get(path) != to_repair[path]:
-                copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
-    if copy_to_quarantine(mounts.local_brick_path, copies):
+                _mount, paths = to_quarantine.setdefault(brick, (mounts.bricks[brick], []))
+                paths.append(path)
+    if copy_to_quarantine(mounts.local_brick_path, to_quarantine):
         quarantined.update({path: to_repair[path] for path in losers})
     # Compare again, because an application may have written while the files were copied to the quarantine.
     current_differences = find_differences(mounts, losers, descend=False)
@@ -170,7 +172,7 @@ def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], quarantined: dict
         if (
             is_safe_to_overwrite
             and current_differences.get(path) == versions
-            and not is_marked_by_engine(mounts, path, versions)
+            and not is_marked_by_gluster(mounts, path, versions)
         ):
             overwrite_losers(mounts, path, versions, losers[path])
 
@@ -179,7 +181,7 @@ def _has_contents(version: Version) -> bool:
     return version == PRESENT or version.kind == "link" or (version.kind == "file" and version.size_bytes > 0)
 
 
-def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
+def is_marked_by_gluster(mounts: Mounts, path: Path, versions: Versions) -> bool:
     """Return whether GlusterFS has marked a difference. Its marks take precedence over a vote. Raises OSError."""
     marked_path = path.parent if MISSING in versions.values() else path
     marks = set(map(mark_of, mounts.bricks))

@@ -18,7 +18,7 @@ from .facts import INTERNAL_PREFIX
 # From linux/fs.h.
 GET_FLAGS, SET_FLAGS = 0x80086601, 0x40086602
 SYNC, NO_ATIME = 0x08, 0x80
-# NO_ATIME serves as a marker. The top directory gets it once everything below has SYNC.
+# NO_ATIME is used only to record that the work is done: the top directory gets it once everything below has SYNC.
 COMPLETE_FLAGS = SYNC | NO_ATIME
 UNSUPPORTED_ERRNOS = (errno.ENOTTY, errno.EOPNOTSUPP)
 _OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
@@ -64,7 +64,8 @@ def file_system_type(path: Path) -> str:
 
 
 def _read_flags(descriptor: int) -> int:
-    return int(struct.unpack("i", fcntl.ioctl(descriptor, GET_FLAGS, bytes(4)))[0])
+    (flags,) = struct.unpack("i", fcntl.ioctl(descriptor, GET_FLAGS, bytes(4)))
+    return int(flags)
 
 
 def add_flags(name: str, flags: int, dir_fd: int | None = None) -> None:

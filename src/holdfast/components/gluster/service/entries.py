@@ -1,4 +1,4 @@
-"""Read the metadata of this server's brick directly from its disk, bypassing GlusterFS."""
+"""Read the metadata of a brick's entries (files, links and directories) from its disk, bypassing GlusterFS."""
 
 import errno
 import os
@@ -107,7 +107,8 @@ def last_served_at(brick: Path) -> float:
 def locate_entry(brick: Path, gfid: str) -> Path:
     """Return the path of the entry with the given gfid. Raises OSError, such as FileNotFoundError.
 
-    The result is the real path of a directory, or the handle of any other entry (see `handles.py`).
+    The result is the real path of a directory, or for any other entry its handle: the hard link that GlusterFS keeps
+    under the gfid (see `handles.py`).
     """
     with skip_if_gone():
         if gfid_of(handle := handle_of(brick, gfid)) == gfid:

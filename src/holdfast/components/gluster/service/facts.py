@@ -14,10 +14,10 @@ STATE_FOLDER = Path("/var/lib/glusterd")
 HELD_BACK_FILE = Path("/run/gluster/held-back")
 # At the top of a brick, names with this prefix belong to GlusterFS.
 INTERNAL_PREFIX = ".glusterfs"
-# A change to the volume needs all servers. It fails with one of these errors while another change is running, while a
-# dead server has not been detected yet, and while a new server is not connected yet.
+# A change to the volume needs all servers. It fails with one of these errors if another change is running, if a dead
+# server has not been detected yet, or if a new server is not connected yet.
 TRANSIENT_ERRORS = ("Another transaction", "Locking failed", "not connected")
-# How long other servers may take to answer or to send the volume, and the polling interval.
+# How long other servers may take to answer or to send the volume's configuration, and the polling interval.
 PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
 
 
@@ -92,4 +92,5 @@ def is_replicated() -> bool:
 def read_state_file(path: Path) -> dict[str, str]:
     """Return the names and values in one of GlusterFS's state files; empty if the file is missing."""
     lines = path.read_text().splitlines() if path.exists() else []
-    return dict(line.partition("=")[::2] for line in lines)
+    assignments = (line.partition("=") for line in lines)
+    return {name: value for name, _, value in assignments}

@@ -22,8 +22,8 @@ EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 BRICK_START_S = 10.0
 # Exists from a clean stop until the next start.
 CLEAN_STOP_MARKER = STATE_FOLDER / "stopped"
-# glusterd exits if the hook folder of one of these operations is missing and cannot be created. Its unit makes the
-# hooks read-only, so `prepare` creates the folders.
+# glusterd needs a hook folder for each of these operations, and exits if it cannot create a missing one. Its systemd
+# unit makes the hooks read-only, so `prepare` creates the folders in advance.
 HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
 
@@ -34,11 +34,11 @@ def prepare() -> None:
     After a crash between these two steps it cannot start. The volume's state is then moved aside, so that glusterd
     fetches it from the other servers.
     """
-    if any(map(is_daemon, other_pids())):
+    if any(map(is_glusterd, other_pids())):
         # An old glusterd may still run, because systemd skips ExecStop when it stops a unit that is still starting.
         # That process holds the port, so a new one could not start.
         stop()
-    # glusterd flushes only some of its state files.
+    # glusterd flushes only some of its state files, so make the kernel write all of them to the disk at once.
     make_synchronous(STATE_FOLDER)
     for operation, phase in product(HOOK_OPERATIONS, ("pre", "post")):
         (STATE_FOLDER / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
@@ -77,18 +77,18 @@ def restart_crashed_brick(unit: str) -> None:
     glusterd is therefore reloaded. The alternative, `gluster volume start force`, would act on all servers, and
     would mistake an unmounted disk for an empty brick.
     """
-    if not holds_within(lambda: not is_unserved(unit), BRICK_START_S, interval_s=BRICK_START_S):
+    if not holds_within(lambda: not is_brick_process_missing(unit), BRICK_START_S, interval_s=BRICK_START_S):
         print("the brick process of the shared files has ended: starting it again")
         commands.run(("systemctl", "try-reload-or-restart", unit), COMMAND_TIMEOUT_S, stderr=None)
 
 
-def is_unserved(unit: str) -> bool:
+def is_brick_process_missing(unit: str) -> bool:
     """Return whether glusterd runs and this server has a brick, but no process serves the brick."""
     return not is_serving() and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
 
 
 def stop_cleanly() -> None:
-    """Stop serving files, and record the clean stop so that no scrub follows. Raises HostError."""
+    """Stop serving files, and record the clean stop, so that the next start needs no scrub. Raises HostError."""
     stop()
     files.replace(CLEAN_STOP_MARKER, "")
 
@@ -110,7 +110,7 @@ def signal_and_wait(*signals: signal.Signals) -> None:
     wait_until("the processes of glusterd to exit", lambda: not other_pids(), EXIT_TIMEOUT_S, POLL_S)
 
 
-def is_daemon(pid: int) -> bool:
+def is_glusterd(pid: int) -> bool:
     """Return whether a process is glusterd."""
     with suppress(OSError):
         return Path(f"/proc/{pid}/comm").read_text() == "glusterd\n"

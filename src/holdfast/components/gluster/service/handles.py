@@ -1,4 +1,7 @@
-"""Handles: every entry of a brick has a second name below `.glusterfs`, which is derived from its ID (gfid).
+"""Create and remove GlusterFS's handles.
+
+Every entry (file, link or directory) of a brick has an ID, its *gfid*. Its *handle* is a link to it that lies below
+`.glusterfs` and is named after the gfid.
 
 GlusterFS creates the entry, its gfid and its handle one after the other. If the power fails in between, or the disk
 has no space for the handle, GlusterFS lists an entry that it cannot open. Self-heal does not notice that.
@@ -73,7 +76,8 @@ def is_unfinished(entry: Path) -> bool:
         status = entry.lstat()
         if stat.S_ISDIR(status.st_mode):
             return not _has_gfid(entry) and not any(entry.iterdir())
-        return not _has_gfid(entry) and not (stat.S_ISREG(status.st_mode) and status.st_size)
+        has_contents = stat.S_ISREG(status.st_mode) and status.st_size > 0
+        return not _has_gfid(entry) and not has_contents
     return False
 
 

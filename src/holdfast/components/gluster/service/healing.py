@@ -24,7 +24,7 @@ from .facts import (
 
 SELF_HEAL_OPTION = "cluster.self-heal-daemon"
 HEAL_INDEX = ".glusterfs/indices/xattrop"
-# Matches the handles of a brick: every file has a second name, which is its gfid.
+# Matches the handles of a brick. A handle is a link to a file, named after GlusterFS's ID for that file (its gfid).
 HANDLE_GLOB = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
 # Exists from just before a brick is added until `reindex` has ended. Meanwhile the index may be incomplete.
 REINDEX_DUE_FILE = STATE_FOLDER / "reindex-due"
@@ -80,7 +80,7 @@ def pending_heals(brick: Path) -> int:
     """Return how many paths of a brick need healing; at least one if its index may be incomplete."""
     # Check `REINDEX_DUE_FILE` before counting, because `reindex` may end during the count. Names that begin with
     # "xattrop" are not pending heals: they are the files to which GlusterFS hard-links its index entries.
-    minimum = int(REINDEX_DUE_FILE.exists())
+    minimum = 1 if REINDEX_DUE_FILE.exists() else 0
     return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{HEAL_INDEX}/*")))
 
 
@@ -98,8 +98,8 @@ def index_marked_files(brick: Path, marks: Collection[str]) -> None:
     new brick the name of the removed one, so that the old marks apply to the new brick. GlusterFS then assumes that
     the marked files are already in the index (`afr_new_entry_mark_status`), so they stay empty on the new brick.
 
-    Unmarked files must not be added: GlusterFS never removes the same index entry twice (`_index_action`), so they
-    would stay in the index.
+    Unmarked files must not be added, or they would stay in the index for ever. GlusterFS remembers that it has
+    removed a file's index entry, and does not remove it a second time (`_index_action`).
     """
     for file in brick.glob(HANDLE_GLOB):
         index_entry = brick / HEAL_INDEX / file.name

@@ -17,7 +17,8 @@ def write_identity() -> None:
     settings = read_settings()
     info_file, own_uuid = STATE_FOLDER / "glusterd.info", settings.servers[settings.local_host]
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():
-        # Installing the package starts the daemon once, and it picks a random UUID.
+        # A different UUID is normal, because glusterd picks a random one when its package is installed. That UUID
+        # may be replaced as long as the server has no volumes.
         if any((STATE_FOLDER / "vols").glob("*/info")):
             raise HostError(
                 f"{STATE_FOLDER} belongs to another cluster: it has volumes, and its UUID is not {own_uuid}"

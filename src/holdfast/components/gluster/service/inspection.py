@@ -9,12 +9,16 @@ from pathlib import Path
 from holdfast.host.collectors import Data
 from holdfast.host.probe_runner import run_probes
 
-LOOKUPS = 3
+LOOKUP_COUNT = 3
 
 
 def collect(mount_point: str, timeout_s: float) -> Data:
-    """Return the result of `time_lookups`, or ``hangs`` after ``timeout_s``, or the folder's ``failure``."""
-    # Only a process of its own can be abandoned when it hangs in the folder.
+    """Return the result of `time_lookups`.
+
+    Returns ``{"hangs": True}`` instead if that takes longer than ``timeout_s``, and ``{"failure": MESSAGE}`` if it
+    fails.
+    """
+    # The lookups run in a separate process, which can be abandoned if the folder hangs.
     call = {"function": f"{__name__}:time_lookups", "options": {"mount_point": mount_point}}
     answer = run_probes([{"key": "folder", "collect": call, "timeout_s": timeout_s}], scale_timeout=False)["folder"]
     if "exit_code" in answer:
@@ -23,11 +27,11 @@ def collect(mount_point: str, timeout_s: float) -> Data:
 
 
 def time_lookups(mount_point: str) -> Data:
-    """Return ``lookup_s``, the fastest of several lookups, and the used share of ``space`` and ``inodes``."""
+    """Return the duration of the fastest of several name lookups, and the used fractions of space and inodes."""
     durations_s = []
-    for _ in range(LOOKUPS):
+    for _ in range(LOOKUP_COUNT):
         started_s = time.monotonic()
-        # No cache knows a new name, so the bricks are asked.
+        # A random name is in no cache, so the client has to ask the servers.
         with suppress(FileNotFoundError):
             Path(mount_point, secrets.token_hex()).lstat()
         durations_s.append(time.monotonic() - started_s)

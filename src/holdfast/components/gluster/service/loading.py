@@ -31,9 +31,10 @@ from .receiving import (
 )
 from .witness import WitnessRequest, connect_to_witness
 
-# The space that an entry needs besides its contents: an inode, the rest of its last block, and its handle's folder.
+# The space that an entry needs besides its contents: an inode, the rest of its last block, and a folder for
+# GlusterFS's internal link to the entry (see `handles.py`).
 OVERHEAD_BYTES = 8192
-NOGROUP = 65534
+NOGROUP_GID = 65534
 REPORT_INTERVAL_S = 1.0
 Connections = Mapping[str, ssl.SSLSocket]
 
@@ -59,13 +60,15 @@ def load_tree(source: Path, target: Path) -> None:
         for connection in connections.values():
             peers.send(connection, WitnessRequest(settings.local_host, bulk_load=announcement))
         _await_replies(connections)
-        # From here on, each receiver holds a lock on its brick, so no other load can be using the landing folder.
+        # The tree first appears in the landing folder, from which it is renamed to ``target``. Each receiver now
+        # holds a lock on its brick, so no other load can be using the landing folder.
         files.discard(landing_folder)
         landing_folder.mkdir(0o700)
         try:
             for chunk in pack_tree(source):
                 _send(connections, chunk)
             _await_replies(connections)
+            # All bricks have stored the tree, so tell them to commit it.
             _send(connections, END_LINE)
             _await_replies(connections)
             files.move(landing_folder / TREE_NAME, target)
@@ -135,11 +138,11 @@ def _read_contents(path: Path, status: os.stat_result) -> Iterator[bytes]:
 
 
 def _primary_group(uid: int) -> int:
-    """Return a user's primary group, or `NOGROUP` if the user does not exist yet, as on a new server."""
+    """Return a user's primary group, or `NOGROUP_GID` if the user does not exist yet, as on a new server."""
     try:
         return pwd.getpwuid(uid).pw_gid
     except KeyError:
-        return NOGROUP
+        return NOGROUP_GID
 
 
 def _send(connections: Connections, chunk: bytes) -> None:

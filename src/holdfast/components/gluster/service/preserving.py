@@ -1,4 +1,7 @@
-"""Save files before a repair overwrites or deletes them. They go to the quarantine beside this server's brick."""
+"""Save files before a repair overwrites or deletes them.
+
+They are copied to the *quarantine*, a folder of limited size beside this server's brick.
+"""
 
 import os
 from collections.abc import Collection, Mapping
@@ -13,7 +16,7 @@ COPY_ARGV = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents",
 
 
 def copy_to_quarantine(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
-    """Copy files into one new entry of the quarantine. If they do not all fit, copy none and return False.
+    """Copy files into a new subfolder of the quarantine. If they do not all fit, copy none and return False.
 
     ``brick`` is this server's brick, beside which the quarantine lies. The files may come from any brick:
     ``paths_by_brick`` maps the name of each brick to its mount point and the relative paths to copy from it.

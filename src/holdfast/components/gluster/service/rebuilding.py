@@ -19,7 +19,7 @@ HEAL_POLL_S = 5.0
 
 
 def rebuild(unit: str) -> None:
-    """Quarantine the brick, and wait until a new one has all files. Raises HostError, OSError.
+    """Move the brick to the quarantine folder, and wait until a new brick has all files. Raises HostError, OSError.
 
     ``unit``: the systemd unit of glusterd.
     """
@@ -34,8 +34,8 @@ def rebuild(unit: str) -> None:
     finally:
         commands.systemctl("start", "--no-block", unit)
     make_brick()
-    # No timeout here, because the operator's task has one. A single count can miss an entry that is moving from one
-    # donor's self-heal index to the other's, so wait for two counts of zero in a row.
+    # This loop needs no timeout, because the caller limits the whole command's time. A single count can miss an entry
+    # that is moving from one donor's self-heal index to the other's, so wait for two counts of zero in a row.
     counts = (sum(donor.pending_heals for donor in _ask_donors()) for _ in polls(FOREVER, HEAL_POLL_S))
     for previous_count, count in pairwise(counts):
         if previous_count == count == 0:
@@ -57,7 +57,7 @@ def _ask_donors() -> list[WitnessReply]:
 
 def _is_only_source(brick: Path, donor_bricks: set[str]) -> bool:
     """Return whether the brick has a change that all donor bricks have missed."""
-    # Each entry of the index is named after a gfid, which is hexadecimal.
+    # Each entry of the index is named after a gfid (GlusterFS's file ID), which is hexadecimal.
     for link in (brick / HEAL_INDEX).glob("[0-9a-f]*"):
         with skip_if_gone():
             if donor_bricks <= read_entry(brick, locate_entry(brick, link.name)).marks.keys():

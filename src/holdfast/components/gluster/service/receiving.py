@@ -1,7 +1,8 @@
 """Receive a bulk load: store a directory tree on this brick in GlusterFS's format, and flush the disk once.
 
 The tree is built where neither GlusterFS nor an application sees it. It is renamed into the volume when the sender
-confirms that all bricks have it on their disks. See `loading.py` for the sender.
+confirms that all bricks have it on their disks. See `loading.py` for the sender. GlusterFS's format requires that
+each entry has an ID (*gfid*), and a link named after that ID (*handle*).
 """
 
 import os
@@ -87,7 +88,7 @@ def receive_tree(connection: socket.socket, announcement: LoadAnnouncement) -> N
         with locks.hold_lock(brick / LOCK, 0), connection.makefile("rb") as stream:
             for _ in store_tree(brick, announcement, stream, int(read_settings().options["storage.reserve"])):
                 peers.send(connection, LoadReply(""))
-            # The lock lasts until the sender has moved the tree to its final path.
+            # Keep the lock until the sender disconnects, which it does after moving the tree to its final path.
             stream.read(1)
     except (HostError, OSError, ValueError) as error:
         print(f"a bulk load failed: {error}")
@@ -143,7 +144,8 @@ def _unpack(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes]) -> N
         while len(open_folders) > item.depth:
             _set_metadata(*open_folders.pop(), announcement)
         if open_folders:
-            parent, parent_gfid = open_folders[-1][0], open_folders[-1][1].gfid
+            parent, parent_item = open_folders[-1]
+            parent_gfid = parent_item.gfid
         else:
             parent, parent_gfid = brick / WORKSPACE, handles.gfid_of(brick / LANDING_FOLDER)
         path = parent / item.name
@@ -198,9 +200,9 @@ def _set_metadata(path: Path, item: TreeItem, announcement: LoadAnnouncement) ->
     """Set the owner, mode and times. The SYNC flag is set last, as every later change would wait for the disk."""
     os.lchown(path, announcement.uid, announcement.gid)
     changed, modified = divmod(announcement.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
-    # The atime must not equal the mtime, because the two would cancel out in ext4's hash of the attribute. All files
-    # would then have the same hash, and ext4 would compare the attributes of each new file with those of all earlier
-    # files (`ext4_xattr_block_cache_find`).
+    # The atime is set to the ctime, not to the mtime. An equal atime and mtime would cancel out in ext4's hash
+    # of the attribute. All files would then have the same hash, and ext4 would slowly compare the attributes of each
+    # new file with those of all earlier files (`ext4_xattr_block_cache_find`).
     times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *changed)
     os.setxattr(path, TIMES_XATTR, times, follow_symlinks=False)
     os.utime(path, ns=(announcement.changed_ns, item.modified_ns), follow_symlinks=False)

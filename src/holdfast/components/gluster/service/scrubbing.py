@@ -27,7 +27,7 @@ from .volume import brick_hosts, read_brick_reachability
 UNIT = "holdfast-files-scrub.service"
 # DUE_FILE is created when a scrub is requested, and removed when it ends. The file contains the cause.
 DUE_FILE, REPORT_FILE = STATE_FOLDER / "scrub-due", STATE_FOLDER / "scrub.json"
-# After an unclean stop, TORN_SINCE_FILE has the time from which changes may not have reached the disk completely.
+# After an unclean stop, recent writes may be torn (only partly on the disk). TORN_SINCE_FILE says since when.
 # DIFFERING_FILE lists the paths that still differed after the last scrub.
 TORN_SINCE_FILE, DIFFERING_FILE = STATE_FOLDER / "scrub-since.json", STATE_FOLDER / "scrub-differing.json"
 # The causes of a scrub. ROUTINE is a full scrub, weekly or started by hand. FIRST appears only in the report of a
@@ -40,7 +40,8 @@ FULL_SCRUB_INTERVAL_S, RETRY_S = 7 * 24 * 3600, 3600
 MAX_LOGGED_PATHS = 20
 # Matches one translator (a module of GlusterFS) in a client's configuration.
 TRANSLATOR = re.compile(r"^volume (?P<name>\S+)\n\s+type (?P<type>\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
-# With these options, the scrub's client of the volume heals only on request. Background heals would go unreported.
+# The scrub mounts the volume with these options, so that its client heals a file only when asked to. Heals in the
+# background would be missing from the report.
 HEALER_OPTIONS = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
 CLIENT_ARGV = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
 COMMAND_TIMEOUT_S = 120.0
@@ -94,7 +95,7 @@ def due_cause() -> str:
 
 
 def next_cause() -> str:
-    """Return why a scrub should start now, or "".
+    """Return why a scrub should start now, or "" if none is needed.
 
     A scrub reads all bricks, so only the alphabetically first server runs the weekly scrub.
     """
@@ -115,7 +116,8 @@ def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | Non
     their own changes.
     """
     report = last_report()
-    if cause not in (UNCLEAN_STOP, RETRY) or (report and report.differing and not DIFFERING_FILE.exists()):
+    are_differing_paths_unknown = report and report.differing and not DIFFERING_FILE.exists()
+    if cause not in (UNCLEAN_STOP, RETRY) or are_differing_paths_unknown:
         return None
     differing_paths = map(Path, records.read_or(list[str], DIFFERING_FILE, []))
     if cause == RETRY:
@@ -147,7 +149,7 @@ def summarize_scrubs() -> dict[str, object]:
 
 
 def restore_handles() -> None:
-    """Create the missing handles (see `handles.py`) of this server's brick. This needs no other server."""
+    """Create the missing handles (GlusterFS's internal links) on this server's brick. This needs no other server."""
     with _mount_local_brick() as local_mount:
         for path in handles.restore(local_mount)[:MAX_LOGGED_PATHS]:
             print(f"handle restored: {path!a}")
@@ -170,7 +172,7 @@ def exit_on_stall() -> None:
 
 def scrub() -> None:
     """Compare and heal the bricks, and write the report. The scrub stays due while a brick is unreachable."""
-    # This comes first, because the scrubs of the other servers cannot read an entry that has no handle.
+    # Restore the handles first, because the scrubs of the other servers cannot read an entry that has no handle.
     restore_handles()
     if len(read_settings().servers) == 1:
         return

@@ -19,16 +19,18 @@ def find_unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: st
     ``local_brick`` is GlusterFS's name for the brick that has ``local_entry``.
     """
     mark = peer_entry.marks.get(local_brick, PendingCounters())
-    metadata = int(local_entry.metadata != peer_entry.metadata and not mark.metadata)
+    metadata = 1 if local_entry.metadata != peer_entry.metadata and not mark.metadata else 0
     if local_entry.children is not None and peer_entry.children is not None:
         changed_names = {name for name, _ in local_entry.children.items() ^ peer_entry.children.items()}
-        is_marked = not changed_names or (mark.entries and (mark.data or changed_names <= peer_entry.pending_names))
         # On a directory, the data counter makes self-heal check all names instead of only the pending ones.
-        count = 0 if is_marked else 1
+        covers_changed_names = mark.data or changed_names <= peer_entry.pending_names
+        is_marked = mark.entries and covers_changed_names
+        count = 1 if changed_names and not is_marked else 0
         return PendingCounters(data=count, metadata=metadata, entries=count)
     is_changed = (local_entry.size_bytes, local_entry.changed_ns) != (peer_entry.size_bytes, peer_entry.changed_ns)
     is_file = local_entry.size_bytes is not None
-    return PendingCounters(data=int(is_file and is_changed and not mark.data), metadata=metadata)
+    data = 1 if is_file and is_changed and not mark.data else 0
+    return PendingCounters(data=data, metadata=metadata)
 
 
 def choose_sources(
@@ -56,7 +58,7 @@ def choose_sources(
     ):
         raise HostError(f"self-heal would overwrite a newer version of the entry with the gfid {local_entry.gfid}")
     # If a brick that is in service has the same version as the local one, then only the third brick differs. The
-    # scrub repairs that.
+    # next scrub (see `comparison.py`) repairs that brick.
     if any(peer.is_serving and not any(changes[peer]) for peer in complete_peers):
         return {}
     is_outvoted = _is_outvoted(local_entry, {peer: peer_entries[peer] for peer in complete_peers})
@@ -70,7 +72,7 @@ def _is_outvoted(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry])
     if len(peer_entries) <= 1:
         return False
     first_entry, *other_entries = peer_entries.values()
-    if any(find_unmarked_changes(first_entry, entry, "") != PendingCounters() for entry in other_entries):
+    if any(find_unmarked_changes(first_entry, entry, local_brick="") != PendingCounters() for entry in other_entries):
         return False
     # Empty files never outvote a file with contents, because two disks that lose their caches in the same power cut
     # can both be left with an empty file.

@@ -13,13 +13,13 @@ from .volume import has_brick, read_brick_reachability
 def read_status() -> dict[str, object]:
     """Return whether the folder is mounted, which bricks its client reaches, and the state of this server's brick.
 
-    GlusterFS is not queried, because all its servers together answer only one query at a time. Also, its query for
+    The `gluster` command is not used, because the whole cluster answers only one query at a time. Also, its query for
     split-brain files opens every file with a pending heal, which slows healing almost to a stop.
     """
     settings = read_settings()
     with suppress(FileNotFoundError):
         return {"mounted": False, "held_back": HELD_BACK_FILE.read_text()}
-    # Do not stat the folder: even that fails while too few bricks are reachable.
+    # Read /proc/mounts, because even a stat() of the folder fails while too few bricks are reachable.
     if settings.mount_point not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
     reachability, brick = read_brick_reachability(), settings.brick_path

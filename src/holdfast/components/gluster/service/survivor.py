@@ -17,8 +17,8 @@ from .volume import has_brick
 def find_last_write(brick: Path) -> float:
     """Return the Unix time at which any file of a brick was last written, or 0 if it has no files.
 
-    Folders are ignored, because the root of a brick that was added later can be dated centuries ahead. Files whose
-    modification time an application has set into the future are ignored too.
+    Folders are ignored, because the top folder of a brick that was added to an existing volume can have a
+    modification time centuries in the future. Files that an application has dated into the future are ignored too.
     """
     statuses = (os.lstat(path) for path, _ in walk(brick))
     file_statuses = (status for status in statuses if stat.S_ISREG(status.st_mode))
@@ -48,8 +48,8 @@ def detach() -> None:
     glusterd must be stopped.
     """
     brick = read_settings().brick_path.resolve()
-    # A mark identifies an outdated brick by its number, and the new volume numbers its bricks afresh. An old mark
-    # could then declare this brick outdated, and self-heal would overwrite its files with those of an empty brick.
+    # A mark is an extended attribute that names an outdated brick by its number. The new volume renumbers its bricks,
+    # so an old mark could refer to this brick. Self-heal would then overwrite its files with those of an empty brick.
     for path, _ in walk(brick):
         for name in os.listxattr(path, follow_symlinks=False):
             if name.startswith(MARK_PREFIX):

@@ -27,9 +27,9 @@ from .facts import (
 # would look like a brick whose files were all deleted.
 VOLUME_ID = "trusted.glusterfs.volume-id"
 STATUS_STARTED = "1"
-# This option removes a translator from the bricks. A running brick would start a second set of translators beside
-# those that hold its port and its locks, so the option is set only while the volume is stopped.
-ACCESS_CONTROL = "features.acl"
+# This option may be set only while the volume is stopped. It removes a translator (a module of GlusterFS) from the
+# bricks. A running brick would then start a second set of translators, while the first set keeps its port and locks.
+ACL_OPTION = "features.acl"
 BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
 CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
@@ -63,7 +63,7 @@ def find_missing_options() -> list[tuple[str, str]]:
 def set_options() -> None:
     """Set the missing options. Raises HostError."""
     options = find_missing_options()
-    if ACCESS_CONTROL in dict(options) and is_started():
+    if ACL_OPTION in dict(options) and is_started():
         set_while_stopped(options)
     elif options:
         change_volume("set", *chain.from_iterable(options))
@@ -72,23 +72,25 @@ def set_options() -> None:
 def set_while_stopped(options: list[tuple[str, str]]) -> None:
     """Stop the volume, set options, and start it again. Raises HostError."""
 
-    def is_complete() -> bool:
+    def are_all_bricks_in_service() -> bool:
         reachability = read_brick_reachability()
         return bool(reachability) and all(reachability.values()) and is_connected_to(brick_hosts())
 
-    wait_for_peers("all bricks to be in service, which the first shared volume of a container needs", is_complete)
+    wait_for_peers(
+        "all bricks to be in service, which the first shared volume of a container needs", are_all_bricks_in_service
+    )
     change_volume("stop")
     try:
         change_volume("set", *chain.from_iterable(options))
     finally:
-        # With `force`, a brick that cannot start does not hold up the others. Its server's upkeep starts it later.
+        # With `force`, a brick that cannot start does not hold up the others. Periodic maintenance starts it later.
         change_volume("start", "force")
 
 
 def make_volume() -> None:
     """Create the volume if necessary, set its options, and start it. Raises HostError."""
     settings = read_settings()
-    # A server that joins gets the volume from the others.
+    # Wait for the other servers, because they may already have the volume and will then send its configuration.
     wait_for_peers(
         f"{', '.join(settings.servers)} to answer", lambda: bool(brick_hosts()) or is_connected_to(settings.servers)
     )
@@ -266,7 +268,7 @@ def mount(unit: str) -> None:
     A restart is needed if the client fetched the volume's configuration before the options were set. Such a client
     keeps connecting without TLS, which the servers refuse.
     """
-    if ACCESS_CONTROL in read_settings().options:
+    if ACL_OPTION in read_settings().options:
         # Another server may be in `set_while_stopped`. The client reconnects by itself afterwards.
         holds_within(is_mounted, CLIENT_TIMEOUT_S, POLL_S)
     for _ in polls(MOUNT_TIMEOUT_S, interval_s=0):
@@ -300,7 +302,7 @@ def mount_and_make_folder(unit: str, path: str, *owner: int) -> None:
 
 
 def make_folder(path: str, uid: int, gid: int = 0) -> None:
-    """Create the folder of an application. Only root can write to its parent, so the path cannot be a planted link.
+    """Create the folder of an application. Only root can write to its parent, so no attacker can put a link there.
 
     Only the owner has access, so the group, whose GID may differ between hosts, does not matter. The setgid bit is
     not set. Programs copy a parent's mode to the folders that they create, and with setgid that would fail: the

@@ -1,7 +1,8 @@
 """The witness service. It tells another server whose brick is about to start which changes that brick has missed.
 
-The service lists the recent changes on this server's brick, and marks the entries that the other brick lacks. It
-works directly on the disk, because no brick is served yet after a power cut of all servers.
+The service lists the recent changes on this server's brick. On request, it also *marks* the entries (files, links and
+directories) that are outdated on the other brick, so that self-heal copies them (see `healing.py`). It works directly
+on the disk, because no brick is served yet after a power cut of all servers.
 """
 
 import os
@@ -35,7 +36,7 @@ class WitnessRequest:
 
     - ``host``: the host that sends the request.
     - ``changed_since``: if set, list the entries that changed at or after this Unix time.
-    - ``missed_changes``: by gfid, the changes to mark as missing on the brick of ``host``.
+    - ``missed_changes``: the changes to mark as missing on the brick of ``host``, by gfid (GlusterFS's file ID).
     - ``bulk_load``: if set, the connection carries a bulk load instead (see `receiving.py`).
     """
 
@@ -124,7 +125,8 @@ def _answer(connection: socket.socket) -> None:
                 peers.send(connection, AnswerLine())
     # Set the marks twice. The brick process may read a mark just before the first pass changes it, and then write the
     # old counters back.
-    for _ in range(2 if request.missed_changes else 0):
+    pass_count = 2 if request.missed_changes else 0
+    for _ in range(pass_count):
         for gfid, missed_changes in request.missed_changes.items():
             with skip_if_gone():
                 _add_mark(locate_entry(brick, gfid), reply.requester_brick, missed_changes)
