@@ -1,10 +1,10 @@
-"""Alerts and charts from the routers' metrics: whether the database is unreachable, and how long outages last."""
+"""Alerts and charts from HAProxy's metrics: whether the database is unreachable, and how long outages last."""
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart
 
 _LEADER_SELECTOR = 'proxy=~"sql_leader.*"'
-# The downtime that a router fails to count in each outage. Its checks need 1.25 s to notice a failure, and its
+# The downtime that HAProxy fails to count in each outage. Its checks need 1.25 s to notice a failure, and its
 # counter is truncated to whole seconds, which loses another 0.5 s on average.
 _UNCOUNTED_S = 1.75
 _DOWNTIME = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER_SELECTOR}}}[2m])"

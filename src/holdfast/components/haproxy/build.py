@@ -1,4 +1,8 @@
-"""The router (HAProxy) of one host: where it runs, what it offers, its configuration and its unit."""
+"""Choose the hosts that run HAProxy (the *router*), and build its configuration and its systemd unit.
+
+On an edge host, where visitors connect, the router balances their requests among the application servers. On an
+application's host, it provides local ports that lead to the databases, caches and internal services.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,7 +20,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
-# The default database and the default cache are the layers that are named after their kind. They get the ports above.
+# The default database and the default cache are the layers named `database` and `cache`. They get the ports above.
 # A database with a custom name gets a pair of ports from the following range, derived from the name.
 FIRST_DATABASE_PORT, PORT_PAIR_COUNT = 7000, 200
 # A relay adds TLS for applications that lack it (see `relays.py`). The default database's relay listens on
@@ -25,7 +29,7 @@ RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # A cache with a custom name gets one port from this range, derived from the name.
 FIRST_CACHE_PORT, CACHE_PORT_COUNT = 20000, 6000
 # The limit on visitors' connections, which leaves capacity for database and cache sessions.
-WEB_CONNECTIONS = 16384
+MAX_WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
 CONFIG = "/etc/haproxy/haproxy.cfg"
 TLS_DIR = "/etc/haproxy/tls"
@@ -115,6 +119,7 @@ def cache_port_of(layer: Layer) -> int:
 
 def check(spec: Spec, _layer: Layer) -> Iterator[Problem]:
     """Reject databases, caches and internal services whose names result in the same ports."""
+    # A database's other ports follow from its leader port, so only that one is compared.
     ports = [(layer, ports_of(layer)[0]) for layer in spec.of_kind("database")]
     ports += [(layer, cache_port_of(layer)) for layer in _caches(spec)]
     ports += [(layer, services.route_port_of(layer)) for layer in services.used_services(spec)]
@@ -239,7 +244,7 @@ def _metrics_tls_files(host: str) -> tuple[File, ...]:
 
 def _render_sessions_lua(context: Context) -> str:
     connect_ms = CROSS_SITE_CONNECT_MS if context.spec.sites else CONNECT_TIMEOUT_MS
-    # When a server goes down, its sessions are closed only after all attempts to connect to it have timed out.
+    # When a server goes down, close its sessions only after all pending attempts to connect to it have timed out.
     close_delay_ms = connect_ms + 50
     # The checks of servers other than the leader are normally paused. They resume for just long enough to run once.
     check_window_ms = connect_ms + 10
@@ -253,7 +258,7 @@ def _render(context: Context, template: str, **values: object) -> str:
         __package__,
         template,
         is_edge=is_edge,
-        web_connections=WEB_CONNECTIONS if is_edge else 0,
+        web_connections=MAX_WEB_CONNECTIONS if is_edge else 0,
         health_port=web.HEALTH_PORT,
         sockets=web.SOCKETS,
         check_s=CHECK_TIMEOUT_S,

@@ -1,4 +1,4 @@
-"""The router's milestone in a failover: the moment when it routes clients to the new leader."""
+"""The log line that shows, in the timeline of a failover, when HAProxy began to route clients to the new leader."""
 
 from holdfast.components.haproxy.build import UNIT
 from holdfast.model.fault import Milestone

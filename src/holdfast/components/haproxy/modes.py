@@ -1,4 +1,11 @@
-"""The parts that give each application a mode at the edge: open, closed, maintenance, forward or hold."""
+"""The files and units with which the edge hosts, where visitors connect, put each application into a *mode*.
+
+- open: requests reach the application.
+- closed: visitors see a placeholder page, because the application's data has not been imported yet.
+- maintenance: visitors see the operator's maintenance page.
+- forward: requests go to the old site, from which a live import is copying the data.
+- hold: requests wait, during the cutover of a live import.
+"""
 
 import json
 from collections.abc import Iterator
@@ -13,14 +20,15 @@ from holdfast.model.programs import launcher_file
 from holdfast.model.templates import render
 from holdfast.model.terms import HttpTerms
 
-# The port on which edge hosts exchange their maintenance switches, and the purpose of their certificates for that.
+# Edge hosts tell each other which applications are in maintenance. They use this port, and certificates of this name.
 PORT, TLS_IDENTITY = 7909, "modes"
 FOLDER, STATE_DIR = "/etc/holdfast/modes", "/var/lib/holdfast-modes"
 SETTINGS = f"{FOLDER}/settings.json"
-# The mode files are inside the balancer's chroot, where it sees them at `CHROOT_MODES_DIR`.
+# The mode files are inside HAProxy's chroot, where it sees them at `CHROOT_MODES_DIR`.
 MODES_DIR, CHROOT_MODES_DIR = "/var/lib/haproxy/modes", "/modes"
 START_UNIT, SPREAD_UNIT, PEERS_UNIT = "edge-modes.service", "edge-modes-spread.service", "edge-modes-peers"
-# How long one request is held. The edge proxy waits longer than this to send a request's body.
+# How long a request may wait in the mode "hold". The proxy in front of HAProxy waits longer than this when it sends a
+# request's body.
 HOLD_S = 60
 
 
@@ -45,7 +53,7 @@ def old_sites(context: Context) -> dict[str, OldSite]:
 
 
 def mode_parts(context: Context) -> Iterator[Part]:
-    """Yield the parts of an edge host. They must come before the balancer's unit."""
+    """Yield the parts of an edge host. They must come before HAProxy's unit."""
     identity = f"pki/{TLS_IDENTITY}/{context.host.name}"
     yield Package("python3")
     yield from (Directory(FOLDER, mode=0o700), Directory(STATE_DIR, mode=0o700), Directory(MODES_DIR))
@@ -74,7 +82,8 @@ def make_settings(context: Context) -> dict[str, object]:
     spec = context.spec
     awaits_import = {app.server.component: app.offer.terms.awaits_import for app in context.bindings_of(HttpTerms)}
     opened_files = {name: opened_file(live_import) for name, live_import in spec.live_imports.items()}
-    edges = (*spec.hosts_of("edge"), *(spec.other_site.hosts_of("edge") if spec.other_site else ()))
+    other_site_edges = spec.other_site.hosts_of("edge") if spec.other_site else ()
+    edges = (*spec.hosts_of("edge"), *other_site_edges)
     return {
         "applications": {
             name: {"awaits_import": awaits_import[name], "opened_file": opened_files.get(name, "")}

@@ -1,4 +1,4 @@
-"""The health of a router: the servers that it would send the next connection to."""
+"""The health probes of a host's HAProxy (its *router*). They report which servers it currently routes to."""
 
 from functools import partial
 
@@ -12,9 +12,10 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command, host_
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probes of the router's statistics, and of its drained servers, modes and relays where it has them.
+    """Return the probe of the router's statistics, which are read over a socket that only root may open.
 
-    The statistics are read over a socket that only root may open.
+    Depending on the host, further probes report the drained servers, the applications that are not open to visitors
+    (`modes.py`), and the TLS relays (`relays.py`).
     """
     databases = routed_databases(context)
     backends = [f"sql_leader{database.suffix}" for database in databases if database.terms.all_write]

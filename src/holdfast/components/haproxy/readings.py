@@ -1,4 +1,4 @@
-"""Turn the answers of the router's probes into readings."""
+"""Turn the answers to the probes of HAProxy (the *router*) into `Reading` objects, which describe its health."""
 
 import csv
 from collections.abc import Collection, Sequence
@@ -10,8 +10,9 @@ from holdfast.model.warnings import by_code
 
 # Keyed by the kind of backend. If a layer has a custom name, its backends are called KIND-NAME.
 _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
-# Connection pools may well hold most of a host's share.
-_NEAR_CONNECTION_SHARE = 0.9
+# Each host may open a limited share of a database's connections. A warning appears when it uses this fraction of its
+# share. The threshold is high, because it is normal for connection pools to keep most of them open.
+_CONNECTION_WARNING_FRACTION = 0.9
 
 
 def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) -> Reading:
@@ -37,20 +38,21 @@ def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) ->
     if unavailable_servers := _unavailable_web_servers(rows):
         facts["out of use"] = unavailable_servers
     usage = _connection_shares(rows)
-    state, warnings = State.DEGRADED if problems else State.OK, by_code(warn_of_limits(usage, _NEAR_CONNECTION_SHARE))
+    state = State.DEGRADED if problems else State.OK
+    warnings = by_code(warn_of_limits(usage, _CONNECTION_WARNING_FRACTION))
     return Reading(state, reason="; ".join(problems), facts=facts | usage, warnings=warnings)
 
 
 def _connection_shares(rows: Sequence[dict[str, str]]) -> dict[str, str]:
     """Return a fact for each database: how much of its share of the leader's connections this host uses."""
-    return {
-        f"share of connections to {row['pxname'].partition('-')[2] or 'the database'}": (
-            f"{int(row['scur']) / int(row['slim']):.2f}"
-        )
-        for row in rows
-        if row["pxname"].startswith("sql_leader") and row["svname"] != "BACKEND"
-        if row.get("slim") and _is_up(row["status"])
-    }
+    facts = {}
+    for row in rows:
+        is_database_server = row["pxname"].startswith("sql_leader") and row["svname"] != "BACKEND"
+        # "scur" is the current number of sessions, and "slim" is their limit.
+        if is_database_server and row.get("slim") and _is_up(row["status"]):
+            database = row["pxname"].partition("-")[2] or "the database"
+            facts[f"share of connections to {database}"] = f"{int(row['scur']) / int(row['slim']):.2f}"
+    return facts
 
 
 def _display_name(backend: str) -> str:
@@ -96,7 +98,7 @@ def _describe_problem(backend: str, up_servers: list[str], server_count: int) ->
 
 
 def read_relays(output: Output, units: Sequence[str]) -> Reading:
-    """Read the state of each relay's unit."""
+    """Read whether the units of the TLS relays (see `relays.py`) are active."""
     if len(states := output.stdout.split()) != len(units):
         return Reading(State.UNKNOWN, reason=output.no_answer_message)
     if inactive_units := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
@@ -106,7 +108,7 @@ def read_relays(output: Output, units: Sequence[str]) -> Reading:
 
 
 def read_modes(answer: Answer) -> Reading:
-    """Read which applications are not open. That is intended, so it is neither a fault nor a warning."""
+    """Read which applications are not open to visitors. Such a mode is deliberate, so the state is always OK."""
     return Reading(State.OK, facts={MODE_FACT_PREFIX + name: mode for name, mode in answer["modes"].items()})
 
 

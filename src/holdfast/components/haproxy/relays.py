@@ -1,6 +1,6 @@
 """Relays that encrypt database connections for applications that cannot use TLS.
 
-A relay stands between the application and the router. HAProxy cannot add the encryption itself, because a database
+A relay stands between the application and HAProxy. HAProxy cannot add the encryption itself, because a database
 negotiates TLS inside its own protocol. The database's component supplies the relay's program.
 """
 
@@ -25,7 +25,10 @@ def relay_unit(layer: Layer) -> str:
 
 
 def relay_parts(layer: Layer, subcommand: str, routes: dict[int, int]) -> tuple[Part, ...]:
-    """Return the parts of a database's relay. ``routes`` maps each listening port to its target port."""
+    """Return the files and the unit of a database's relay.
+
+    ``subcommand`` names the relay's program, and ``routes`` maps each listening port to its target port.
+    """
     launcher, unit = launcher_file(f"{LIBRARY}/{USER}-{layer.name}", subcommand), relay_unit(layer)
     port_pairs = [f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()]
     command = (launcher.path, CA_FILE, *port_pairs)

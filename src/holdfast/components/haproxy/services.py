@@ -12,13 +12,14 @@ from holdfast.model.spec import Layer, Spec
 
 # A route gets one port from this range, derived from the name of its service.
 FIRST_PORT, PORT_COUNT = 28000, 4000
-# How long a new connection waits for a server. A single instance must first be started on another host.
-WAIT_MS, SINGLE_WAIT_MS = 5000, 30000
+# How long a new connection waits for a server. The wait is longer for a service that runs as a single instance,
+# because after a failure that instance must first be started on another host.
+WAIT_MS, SINGLE_INSTANCE_WAIT_MS = 5000, 30000
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A route, for the template.
+    """The values that the template of HAProxy's configuration needs for one route.
 
     - ``health``: the path of the health check, or "" if a server only has to accept connections.
     - ``wait_ms``: how long a new connection waits for a server.
@@ -51,7 +52,8 @@ def routes(context: Context) -> Iterator[Route]:
         terms = bindings[0].offer.terms
         health = "" if terms.health == TCP_HEALTH else escape_marks(terms.health)
         servers = {_server_name(binding.server): binding for binding in bindings}
-        yield Route(layer.name, route_port_of(layer), health, SINGLE_WAIT_MS if terms.is_single else WAIT_MS, servers)
+        wait_ms = SINGLE_INSTANCE_WAIT_MS if terms.is_single else WAIT_MS
+        yield Route(layer.name, route_port_of(layer), health, wait_ms, servers)
 
 
 def _server_name(server: Member) -> str:

@@ -1,4 +1,4 @@
-"""Log lines of the routers that show that there is no leader, or that an application does not answer."""
+"""HAProxy's log lines that show that a host or an application does not answer, or that a database has no leader."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

@@ -1,1 +1,1 @@
-"""Programs that keep the modes of applications on a host, and inspect its router."""
+"""Server-side programs that inspect HAProxy, and switch applications between modes such as open and maintenance."""

@@ -1,11 +1,16 @@
-"""``edge-maintenance on APP|off APP|start|spread|answer``: keep the maintenance switches equal on all edge hosts.
+"""edge-maintenance: turn an application's maintenance page on or off, on all edge hosts.
 
-on, off   switch an application, with the page on standard input
-start     learn the peers' switches; at a boot, and after a change of the settings
+Each application has a *switch*, which records its maintenance page (if any) with a version number. The edge hosts
+exchange their switches, and the highest version wins.
+
+on APP    show the maintenance page that is given on standard input
+off APP   stop showing the maintenance page
+start     fetch the switches of the other edge hosts (the peers); runs at boot, and after a change of the settings
 spread    exchange the switches until every peer has answered
 answer    answer a peer, whose connection is on standard input
 
-Every host that learns of a change spreads it, so it arrives even if the first host dies. Nothing runs afterwards.
+Every host that learns of a change passes it on, so the change reaches all hosts even if the first one dies. Once all
+peers have answered, no process keeps running.
 """
 
 import socket
@@ -23,13 +28,13 @@ from holdfast.model.modes import MaintenanceReport
 
 from .modes import ModeSettings, Switch, Switches, decide_mode, locked, read_switches, write_mode_files
 
-# The balancer starts after the first exchange, so a peer that is down must not take long.
+# The timeout is short, because HAProxy does not start until the first exchange has ended, even if a peer is down.
 PEER_TIMEOUT_S, RETRY_S = 2.0, 2.0
 MAX_MESSAGE_BYTES = 2**25
 
 
 def adopt(settings: ModeSettings, offered: Switches) -> Switches:
-    """Put the offered switches in force where they are newer than this host's. Return all of this host's."""
+    """Store and apply each offered switch that is newer than the local one. Return all local switches."""
     with locked(settings):
         stored = read_switches(settings)
         switches = {
@@ -38,19 +43,19 @@ def adopt(settings: ModeSettings, offered: Switches) -> Switches:
         switches = {name: switch for name, switch in switches.items() if switch.version}
         if switches != stored:
             records.write(settings.state_dir / "switches.json", switches)
-            spread_later(settings)
+            spread_in_background(settings)
         write_mode_files(settings)
     return switches
 
 
-def spread_later(settings: ModeSettings) -> None:
-    """Have systemd run `spread`, from its beginning."""
+def spread_in_background(settings: ModeSettings) -> None:
+    """Have systemd run `spread`. If it is already running, it is restarted, so that it contacts all peers again."""
     if settings.spread_unit:
         commands.systemctl("restart", "--no-block", settings.spread_unit)
 
 
 def exchange(settings: ModeSettings, hosts: Iterable[str]) -> dict[str, str]:
-    """Send this host's switches to peers, and adopt theirs. Return those that did not answer, with the reasons."""
+    """Send this host's switches to peers, and adopt theirs. Return the error of each peer that did not answer."""
     switches = adopt(settings, {})
 
     def query_peer(host: str) -> None:
@@ -59,7 +64,8 @@ def exchange(settings: ModeSettings, hosts: Iterable[str]) -> dict[str, str]:
             peers.send(tls_socket, switches)
             adopt(settings, _receive(tls_socket))
 
-    return peers.query_peers(hosts, query_peer)[1]
+    _, errors = peers.query_peers(hosts, query_peer)
+    return errors
 
 
 def _receive(tls_socket: ssl.SSLSocket) -> Switches:
@@ -67,14 +73,14 @@ def _receive(tls_socket: ssl.SSLSocket) -> Switches:
 
 
 def answer(settings: ModeSettings, tls_socket: ssl.SSLSocket) -> None:
-    """Adopt a peer's switches, and reply with this host's."""
+    """Adopt a peer's switches, and reply with the local switches."""
     peers.send(tls_socket, adopt(settings, _receive(tls_socket)))
 
 
 def spread(settings: ModeSettings) -> None:
     """Exchange the switches with each peer once, however long that takes."""
     pending = settings.peers
-    # A peer may be down for days.
+    # There is no timeout, because a peer may be down for days.
     for _ in polls(FOREVER, RETRY_S):
         if not (pending := exchange(settings, pending)):
             return
@@ -84,9 +90,11 @@ def set_page(settings: ModeSettings, name: str, page: str) -> MaintenanceReport:
     """Show a maintenance page on all edge hosts, or none if ``page`` is "". Raises HostError."""
     if name not in settings.applications:
         raise HostError(f"the edge does not know an application {name}; run holdfast apply")
-    # The clock orders two changes whose hosts did not hear each other. If it is behind, the second attempt wins.
+    # The version is the current time, so that the later of two changes wins even if their hosts were out of contact.
+    # If this host's clock is behind, the first attempt loses, but learns the version that the second must exceed.
     for _ in range(2):
-        switch = Switch(max(time.time_ns(), read_switches(settings).get(name, Switch()).version + 1), page)
+        known_version = read_switches(settings).get(name, Switch()).version
+        switch = Switch(max(time.time_ns(), known_version + 1), page)
         adopt(settings, {name: switch})
         unreachable = exchange(settings, settings.peers)
         if read_switches(settings)[name] == switch:
@@ -103,7 +111,7 @@ def main(settings_file: str, verb: str, name: str = "") -> None:
             print(records.to_json(set_page(settings, name, page)))
         case "start":
             if exchange(settings, settings.peers):
-                spread_later(settings)
+                spread_in_background(settings)
         case "spread":
             spread(settings)
         case "answer":

@@ -1,8 +1,11 @@
-"""``modes SETTINGS APP forward|hold|open``: the hook of a live import. It switches one application on this host.
+"""Change the mode of one application on this edge host: modes SETTINGS APP forward|hold|open
+
+A live import, which moves a running site into the cluster, calls this program. Requests are first forwarded to the
+old site, then held during the cutover, and finally the application is opened.
 
 An application that is not open has a *mode file*. Its first line is the mode, and the rest is the page for visitors.
-The balancer reads the file for each request, so a switch needs no reload. Mode files are only ever derived, from the
-settings, the state of a live import, and the maintenance switches.
+HAProxy reads the file for each request, so a change needs no reload. Mode files are never edited directly. They are
+generated from the settings, the state of the live import, and the maintenance switches (see `maintenance.py`).
 """
 
 import socket
@@ -17,14 +20,18 @@ from holdfast.host.waiting import holds_within
 from holdfast.model.modes import Mode
 
 LOCK_TIMEOUT_S, ADMIN_TIMEOUT_S = 10.0, 1.0
-# How long a hold waits for the old site to answer the requests that it already has.
+# After changing to the mode "hold", wait this long for the old site to answer the requests already forwarded to it.
 DRAIN_S = 1.0
 CLOSED_PAGE = "<!doctype html>\n<title>Not open yet</title>\n<p>This site is not open yet.</p>\n"
 
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """What the design says about an application. ``opened_file`` is "" unless it has a live import."""
+    """The settings of one application.
+
+    - ``awaits_import``: the application stays closed until its data has been imported.
+    - ``opened_file``: the file that a live import creates to open the application; "" without a live import.
+    """
 
     awaits_import: bool = False
     opened_file: str = ""
@@ -54,7 +61,7 @@ class ModeSettings:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Switch:
-    """The position of an application's maintenance switch. The greatest one is in force; ``page`` is "" for off."""
+    """An application's maintenance page, or "" if maintenance is off. The switch with the highest version applies."""
 
     version: int = 0
     page: str = ""
@@ -71,7 +78,7 @@ def locked(settings: ModeSettings) -> Iterator[None]:
 
 
 def read_switches(settings: ModeSettings) -> Switches:
-    """Return this host's maintenance switches. If they are lost, the peers have them."""
+    """Return this host's maintenance switches; none if the file is lost. The peers then send them again."""
     return records.read_or(Switches, settings.state_dir / "switches.json", {})
 
 
@@ -93,7 +100,8 @@ def write_mode_files(settings: ModeSettings) -> None:
     for name in settings.applications:
         switch = switches.get(name, Switch())
         if (mode := decide_mode(settings, name, switch)) is not Mode.OPEN:
-            contents[settings.modes_dir / name] = f"{mode}\n{CLOSED_PAGE if mode is Mode.CLOSED else switch.page}"
+            page = CLOSED_PAGE if mode is Mode.CLOSED else switch.page
+            contents[settings.modes_dir / name] = f"{mode}\n{page}"
     for path, text in contents.items():
         if not path.exists() or path.read_bytes() != text.encode():
             files.replace(path, text)
@@ -101,8 +109,8 @@ def write_mode_files(settings: ModeSettings) -> None:
         files.remove(path)
 
 
-def ask_balancer(settings: ModeSettings, command: str) -> str:
-    """Return the answer to a command on the balancer's admin socket; "" if it is down or does not answer."""
+def ask_haproxy(settings: ModeSettings, command: str) -> str:
+    """Return the answer to a command on HAProxy's admin socket; "" if HAProxy is down or does not answer."""
     with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(ADMIN_TIMEOUT_S)
         connection.connect(settings.admin_socket)
@@ -113,9 +121,10 @@ def ask_balancer(settings: ModeSettings, command: str) -> str:
 
 
 def run_hook(settings: ModeSettings, name: str, mode: Mode) -> None:
-    """Switch an application that has a live import. Only its ``opened_file`` opens it, whatever ``mode`` says.
+    """Change the mode of an application that has a live import.
 
-    A hold returns when the old site has begun to answer all forwarded requests, or after `DRAIN_S`.
+    Regardless of ``mode``, the application opens only when its ``opened_file`` exists. With `Mode.HOLD`, this
+    function waits up to `DRAIN_S` until the old site has begun to answer all forwarded requests.
     """
     with locked(settings):
         if mode is Mode.HOLD:
@@ -125,11 +134,12 @@ def run_hook(settings: ModeSettings, name: str, mode: Mode) -> None:
         write_mode_files(settings)
     if mode is Mode.HOLD:
         query = f"show forwarded {name}"
-        if not holds_within(lambda: ask_balancer(settings, query) in ("0", ""), DRAIN_S, interval_s=0.02):
+        if not holds_within(lambda: ask_haproxy(settings, query) in ("0", ""), DRAIN_S, interval_s=0.02):
             print(f"the old site has not answered all forwarded requests within {DRAIN_S:g} s")
     elif mode is Mode.OPEN:
-        # A stream would stay connected to the old site for ever. Its client reconnects, and reaches the new one.
-        ask_balancer(settings, f"shutdown sessions server old_{name}/streams")
+        # End long-lived connections such as WebSockets, which would otherwise stay with the old site for ever. Their
+        # clients reconnect, and reach the new site.
+        ask_haproxy(settings, f"shutdown sessions server old_{name}/streams")
 
 
 if __name__ == "__main__":

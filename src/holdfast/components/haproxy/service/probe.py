@@ -1,4 +1,4 @@
-"""The collector of the applications' modes."""
+"""Report which applications are not open to visitors, for example because of maintenance (see `modes.py`)."""
 
 from contextlib import suppress
 from pathlib import Path
