@@ -9,11 +9,11 @@ from holdfast.drills.record import CheckResult
 
 def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
     """Check that every read, including the final one, shows the initial total and no negative balance."""
-    snapshots = tuple(_balance_snapshots(history))
+    snapshots = tuple(_iter_balance_snapshots(history))
     if not snapshots:
         reason = "No balance was ever read."
         return unknown_result("bank total", reason), unknown_result("bank negative", reason)
-    final_remark = "including the final read" if history.final_balances else "but the final read failed"
+    final_read_note = "including the final read" if history.final_balances else "but the final read failed"
     return (
         make_result(
             "bank total",
@@ -22,20 +22,20 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
                 for source, balances in snapshots
                 if sum(balances) != history.total
             ],
-            f"The total was {history.total} in each of {len(snapshots)} reads ({final_remark}), "
+            f"The total was {history.total} in each of {len(snapshots)} reads ({final_read_note}), "
             f"after {history.transfers_ok} acknowledged transfers.",
             f"{{count}} of {len(snapshots)} reads saw a total other than {history.total}.",
         ),
         make_result(
             "bank negative",
             [f"a balance of {min(balances)}: {source}" for source, balances in snapshots if min(balances) < 0],
-            f"No balance was negative in any of {len(snapshots)} reads ({final_remark}).",
+            f"No balance was negative in any of {len(snapshots)} reads ({final_read_note}).",
             f"{{count}} of {len(snapshots)} reads saw a negative balance.",
         ),
     )
 
 
-def _balance_snapshots(history: BankHistory) -> Iterator[tuple[str, tuple[int, ...]]]:
+def _iter_balance_snapshots(history: BankHistory) -> Iterator[tuple[str, tuple[int, ...]]]:
     """Yield a description and the balances of each read. A read that found no accounts counts as a total of 0."""
     for read in history.reads:
         on_node = f" on {read.node}" if read.node else ""

@@ -14,10 +14,13 @@ RULE = "cache lost"
 def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     """Check that every acknowledged key survives, unless it was acknowledged close to the start of a failure.
 
-    "Close" means at most ``history.bound_s`` before or after that start. Writes just before the start may not be
-    replicated yet, and are lost with the primary. Just after that start, a primary that is cut off together with its
-    clients still accepts writes, until it notices the partition. The loss of a write that was acknowledged later is a
-    violation, even if the failure was still going on. Otherwise a split brain would never be detected.
+    "Close" means within ``history.bound_s`` of the start, for two reasons:
+
+    - A write just before the start may not be replicated yet, so it is lost with the primary.
+    - A primary that is cut off together with its clients still accepts writes until it notices the partition.
+
+    Losing a write that was acknowledged later than that is a violation, even if the failure was still going on. If
+    such losses were tolerated, a split brain would never be detected.
     """
     if history.final_keys is None:
         return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)
@@ -30,19 +33,19 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
         for write in lost_writes
         if abs(age_at_failure_s(write, history.failures_s)) > history.bound_s
     ]
-    loss = f"{len(lost_writes)} of {len(acked_writes)} acknowledged keys are gone"
-    loss += _describe_loss_window(lost_writes, history)
+    summary = f"{len(lost_writes)} of {len(acked_writes)} acknowledged keys are gone"
+    summary += _describe_loss_window(lost_writes, history)
     bound = f"{history.bound_s:g} s"
-    broken_text = f"{loss}; {{count}} of them were acknowledged more than {bound} from the start of a failure."
-    return (make_result(RULE, violations, f"{loss} (allowed: {bound}).", broken_text),)
+    kept_text = f"{summary} (allowed: {bound})."
+    broken_text = f"{summary}; {{count}} of them were acknowledged more than {bound} from the start of a failure."
+    return (make_result(RULE, violations, kept_text, broken_text),)
 
 
 def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
     """Return how long before the start of a failure a write was acknowledged; negative if it was after the start.
 
-    Failures that ended before the write are ignored. Of the other failures, the one whose start is
-    nearest to the write is used. Returns infinity if there is no such failure. ``failures_s`` has the start and the
-    end of each failure.
+    ``failures_s`` has the start and the end of each failure. Failures that ended before the write are ignored. The
+    result refers to the remaining failure whose start is nearest to the write, and is infinity if none remains.
     """
     ages_s = [begin_s - write.ended_s for begin_s, end_s in failures_s if write.ended_s <= end_s]
     return min(ages_s, key=abs, default=math.inf)

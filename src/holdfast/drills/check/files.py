@@ -42,18 +42,18 @@ class FileHistory:
 
 def check_files(history: FileHistory) -> tuple[CheckResult, ...]:
     """Compare every listing with the changes acknowledged more than `ATTRIBUTE_CACHE_S` before it started."""
-    reads = [
+    comparisons = [
         (listing, change)
         for listing in history.listings
         for change in history.changes
         if change.acknowledged_s + ATTRIBUTE_CACHE_S < listing.started_s
     ]
-    if not reads:
+    if not comparisons:
         return (unknown_result(RULE, "no file was read after it had been changed"),)
     stale_reads = [
         f"{change.name} on {listing.host} at {listing.started_s:.1f} s"
-        for listing, change in reads
+        for listing, change in comparisons
         if listing.contents.get(change.name) != change.content
     ]
-    text = f"{len(stale_reads)} of {len(reads)} reads of {len(history.changes)} changed files were stale"
-    return (make_result(RULE, stale_reads, text, text),)
+    text = f"{len(stale_reads)} of {len(comparisons)} reads of {len(history.changes)} changed files were stale"
+    return (make_result(RULE, stale_reads, kept_text=text, broken_text=text),)

@@ -1,7 +1,10 @@
 """Rules for the ledger, a set to which clients only add keys: no acknowledged key is lost, and all reads agree.
 
-docs/explanation/checker.md explains the rules. The writes and the reads at the primary endpoint are linearizable if
-and only if the first eight rules of `check_ledger` (``lost`` to ``future``) all hold.
+docs/explanation/checker.md explains the rules. The writes and the reads at the primary endpoint (the leader's
+address) are linearizable if and only if the first eight rules of `check_ledger` all hold.
+
+Sets of keys are stored as bitsets; see `ledger_index`. The *final read* fetches the keys of every database member
+after the cluster has recovered.
 """
 
 from collections import Counter
@@ -59,7 +62,8 @@ def _check_lost(index: LedgerIndex) -> CheckResult:
 
 def _describe_lost_write(index: LedgerIndex, position: int) -> str:
     write = index.writes[position]
-    members_without_key = [member for member, keys in index.final_keys.items() if not keys.bits >> position & 1]
+    key_bit = 1 << position
+    members_without_key = [member for member, keys in index.final_keys.items() if not keys.bits & key_bit]
     return f"{write.key}, acknowledged at {format_time(write.ended_s)}, is not on {abbreviate(members_without_key)}"
 
 
@@ -126,16 +130,19 @@ def _check_members_agree(history: LedgerHistory) -> CheckResult:
             "members differ", f"{len(members)} members could be read in the end: nothing to compare."
         )
     first, *others = members
-    counts = Counter(history.final_keys[first])
+    first_keys = Counter(history.final_keys[first])
+    differences = []
+    for other in others:
+        other_keys = Counter(history.final_keys[other])
+        if other_keys != first_keys:
+            differences.append(
+                f"{_format_keys(first_keys - other_keys)} on {first} only, "
+                f"{_format_keys(other_keys - first_keys)} on {other} only"
+            )
     return make_result(
         "members differ",
-        [
-            f"{_format_keys(counts - other_counts)} on {first} only, "
-            f"{_format_keys(other_counts - counts)} on {other} only"
-            for other in others
-            if (other_counts := Counter(history.final_keys[other])) != counts
-        ],
-        f"{len(members)} members have the same {counts.total()} keys: {abbreviate(members)}.",
+        differences,
+        f"{len(members)} members have the same {first_keys.total()} keys: {abbreviate(members)}.",
         f"{{count}} of {len(members)} members have different keys from {first}.",
     )
 

@@ -1,7 +1,7 @@
 """Index a ledger history for checking: every set of keys becomes a bitset, an integer with one bit per key.
 
-Bits are ordered by the start time of the writes, so a read's highest bit stands for the latest write it saw. A
-subset test takes one processor operation per 64 keys.
+The ledger is a set to which clients only add keys. Bitsets make it fast to compare large sets of keys. Bits are
+ordered by the start time of the writes, so the highest bit of a read stands for the latest write that the read saw.
 """
 
 import math
@@ -22,9 +22,9 @@ ASCII_ONE = ord("1")
 class Keys:
     """The keys that one read returned.
 
-    - ``bits``: the bitset of those keys that a client wrote.
+    - ``bits``: the bitset of the returned keys, except for ``unexpected_keys``.
     - ``duplicates``: the keys that the read returned more than once.
-    - ``unexpected_keys``: the keys that no client wrote.
+    - ``unexpected_keys``: the returned keys that no client wrote.
     """
 
     bits: int
@@ -50,7 +50,7 @@ class LedgerIndex:
     """A ledger history as bitsets. Bit n stands for ``writes[n]``; ``writes`` are sorted by start time.
 
     - ``acked_bits``, ``refused_bits``: the writes that were acknowledged, and those that certainly failed.
-    - ``primary_reads``, ``replica_reads``: the reads at the primary endpoint and at the replica endpoint.
+    - ``primary_reads``, ``replica_reads``: the reads that were sent to the leader's and to the replicas' address.
     - ``final_keys``: the keys that each member had in the end, by member name.
     - ``known_since_s``: for each write, the time from which every primary read must contain its key. That is when the
       write was acknowledged or when a primary read first returned the key, whichever is earlier. It is infinity if
@@ -102,27 +102,31 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
         primary_reads=primary_reads,
         replica_reads=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
         final_keys={member: encode_keys(keys, position_by_key) for member, keys in history.final_keys.items()},
-        known_since_s=visibility_deadlines(writes, primary_reads),
+        known_since_s=_compute_known_since_s(writes, primary_reads),
     )
 
 
 def encode_keys(keys: Sequence[str], position_by_key: Mapping[str, int]) -> Keys:
     """Encode a multiset of keys. ``position_by_key`` has the bit position of each written key."""
     try:
-        bits, unexpected = make_bitset(map(position_by_key.__getitem__, keys), len(position_by_key)), set()
+        # This is the fast path for the usual case, in which every key was written by a client.
+        bits = make_bitset(map(position_by_key.__getitem__, keys), len(position_by_key))
+        unexpected: set[str] = set()
     except KeyError:
         bits = make_bitset((position_by_key[key] for key in keys if key in position_by_key), len(position_by_key))
         unexpected = set(keys) - position_by_key.keys()
-    is_unique = len(keys) == bits.bit_count() + len(unexpected)
-    duplicates = () if is_unique else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
+    distinct_count = bits.bit_count() + len(unexpected)
+    duplicates: tuple[str, ...] = ()
+    if len(keys) != distinct_count:
+        duplicates = tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
     return Keys(bits, duplicates, tuple(sorted(unexpected)))
 
 
 def make_bitset(positions: Iterable[int], size: int) -> int:
     """Return the bitset with the given positions set. All positions must be below ``size``."""
     digits = bytearray(b"0") * (size + 1)
-    # This sets digits[position] for every position. A zero-length deque consumes the iterator three times faster than
-    # a for loop, which matters with millions of keys.
+    # The next line does `for position in positions: digits[position] = ASCII_ONE`, but three times faster, which
+    # matters with millions of keys. The zero-length deque serves only to consume the iterator.
     deque(map(digits.__setitem__, positions, repeat(ASCII_ONE)), maxlen=0)
     digits.reverse()
     return int(digits, 2)
@@ -130,11 +134,11 @@ def make_bitset(positions: Iterable[int], size: int) -> int:
 
 def bit_positions(bits: int) -> Iterator[int]:
     """Yield the positions of the set bits, lowest first."""
-    text = f"{bits:b}"[::-1]
-    position = text.find("1")
+    digits_lowest_first = f"{bits:b}"[::-1]
+    position = digits_lowest_first.find("1")
     while position >= 0:
         yield position
-        position = text.find("1", position + 1)
+        position = digits_lowest_first.find("1", position + 1)
 
 
 def union(bitsets: Iterable[int]) -> int:
@@ -142,8 +146,8 @@ def union(bitsets: Iterable[int]) -> int:
     return reduce(or_, bitsets, 0)
 
 
-def visibility_deadlines(writes: Sequence[Request], primary_reads: Iterable[IndexedRead]) -> tuple[float, ...]:
-    """Return, for each write, the time after which reads must see it.
+def _compute_known_since_s(writes: Sequence[Request], primary_reads: Iterable[IndexedRead]) -> tuple[float, ...]:
+    """Return, for each write, the time after which primary reads must see it; see `LedgerIndex.known_since_s`.
 
     Reads of replicas do not count: even in a healthy cluster, a replica may show a commit before the leader does.
     """

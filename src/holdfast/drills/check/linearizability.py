@@ -21,6 +21,7 @@ from holdfast.model.grouping import group_by_key
 MAX_STATES = 100_000
 """The search gives up without a result after this many states."""
 
+# The value and the version of a register.
 RegisterState = tuple[str, int]
 
 
@@ -50,6 +51,11 @@ class SearchState:
     ordered_bits: int
     indeterminate_bits: int
     register: RegisterState
+
+    @property
+    def ordered_count(self) -> int:
+        """The number of calls that are already in the order."""
+        return self.ordered_bits.bit_count()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,19 +94,19 @@ def find_linearization(
 ) -> SearchResult:
     """Search for a linearization of one register. ``final`` is its state in the end, or None if it was not read."""
     problem = _build_problem(writes, reads, final)
-    best = start = _apply_reads(problem, SearchState(0, 0, initial))
+    furthest = start = _apply_reads(problem, SearchState(ordered_bits=0, indeterminate_bits=0, register=initial))
     stack, visited = [start], {start}
     while stack:
         state = stack.pop()
-        best = max(best, state, key=lambda candidate: candidate.ordered_bits.bit_count())
-        if state.ordered_bits.bit_count() == len(problem.calls):
-            return SearchResult(True, len(problem.calls), state.register)
+        furthest = max(furthest, state, key=lambda candidate: candidate.ordered_count)
+        if state.ordered_count == len(problem.calls):
+            return SearchResult(linearizable=True, ordered_calls=len(problem.calls), register=state.register)
         if len(visited) > MAX_STATES:
-            return SearchResult(None, best.ordered_bits.bit_count(), best.register)
+            return SearchResult(linearizable=None, ordered_calls=furthest.ordered_count, register=furthest.register)
         successors = {_apply_reads(problem, candidate) for candidate in _write_successors(problem, state)} - visited
         visited |= successors
         stack.extend(sorted(successors, key=lambda candidate: (candidate.ordered_bits, candidate.indeterminate_bits)))
-    return SearchResult(False, best.ordered_bits.bit_count(), best.register)
+    return SearchResult(linearizable=False, ordered_calls=furthest.ordered_count, register=furthest.register)
 
 
 def _build_problem(
@@ -113,6 +119,7 @@ def _build_problem(
     ]
     calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
     if final:
+        # The final state counts as a read that follows all other operations.
         calls.append(Call(math.inf, math.inf, final))
     indeterminate_writes = (write for write in writes if write.outcome is Outcome.INDETERMINATE)
     return SearchProblem(
@@ -132,23 +139,30 @@ def version_of(write: RegisterWrite) -> int:
 
 
 def _ready_calls(problem: SearchProblem, ordered_bits: int) -> tuple[list[int], float]:
-    """Return the positions of the calls that may come next in the order, and the earliest end of those calls.
+    """Return the positions of the calls that may come next in the order, and a deadline.
 
-    An operation that started after that end cannot come next.
+    The deadline is the earliest end time of those calls. An operation that started after it cannot come next.
     """
     deadline_s, ready_positions = math.inf, []
     # Start at the lowest bit that is not set: the first call that is not in the order yet.
     position = (~ordered_bits & (ordered_bits + 1)).bit_length() - 1
     while position < len(problem.calls) and problem.calls[position].started_s <= deadline_s:
-        if not ordered_bits >> position & 1:
+        if not _is_bit_set(ordered_bits, position):
             ready_positions.append(position)
             deadline_s = min(deadline_s, problem.calls[position].ended_s)
         position += 1
     return ready_positions, deadline_s
 
 
+def _is_bit_set(bits: int, position: int) -> bool:
+    return bool((bits >> position) & 1)
+
+
 def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
-    """Linearize every read that matches the register. Reads change nothing, so deferring them never helps."""
+    """Extend the order by every read that may come next and that saw the register's current state.
+
+    Reads change nothing, so the search need not try them at a later position.
+    """
     ordered_bits, has_progressed = state.ordered_bits, True
     while has_progressed:
         ready_positions, _ = _ready_calls(problem, ordered_bits)
@@ -169,7 +183,7 @@ def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[Se
         call = problem.calls[position]
         _, new_version = call.state_after
         if call.expected_value == value and new_version == version + 1:
-            yield SearchState(state.ordered_bits | 1 << position, state.indeterminate_bits, call.state_after)
+            yield SearchState(state.ordered_bits | (1 << position), state.indeterminate_bits, call.state_after)
     # An indeterminate write cannot have created the same version as an acknowledged write.
     if version + 1 in problem.acked_versions:
         return
@@ -178,8 +192,10 @@ def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[Se
     unused_writes = [
         (position, write)
         for position, write in problem.indeterminate_writes.get(value, ())
-        if not state.indeterminate_bits >> position & 1
+        if not _is_bit_set(state.indeterminate_bits, position)
     ]
-    candidates = {write.value: position for position, write in unused_writes if write.started_s <= deadline_s}
-    for new_value, position in candidates.items():
-        yield SearchState(state.ordered_bits, state.indeterminate_bits | 1 << position, (new_value, version + 1))
+    position_by_new_value = {
+        write.value: position for position, write in unused_writes if write.started_s <= deadline_s
+    }
+    for new_value, position in position_by_new_value.items():
+        yield SearchState(state.ordered_bits, state.indeterminate_bits | (1 << position), (new_value, version + 1))

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from holdfast.drills.check.values import LedgerHistory
+from holdfast.drills.check.values import LedgerHistory, SetRead
 from holdfast.drills.history import History, Outcome
 
 
@@ -15,28 +15,29 @@ def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
     if not history.final_keys:
         return ()
     surviving_keys = {key for keys in history.final_keys.values() for key in keys}
-    earlier_writes = (
-        write for write in history.writes if (write.ended_s if write.ok else write.started_s) < site_lost_s
-    )
-    return tuple(
-        write for write in earlier_writes if write.outcome is not Outcome.FAIL and write.key not in surviving_keys
-    )
+    lost_writes = []
+    for write in history.writes:
+        # A write that was never acknowledged may have been accepted as soon as it started.
+        accepted_s = write.ended_s if write.ok else write.started_s
+        if accepted_s < site_lost_s and write.outcome is not Outcome.FAIL and write.key not in surviving_keys:
+            lost_writes.append(write)
+    return tuple(lost_writes)
 
 
 def without_tail(history: LedgerHistory, site_lost_s: float) -> LedgerHistory:
-    """Return the history as if the lost tail had never been written. Every ledger rule must hold for the result.
+    """Return the history as if the lost tail had never been written. The result must pass `check_ledger`.
 
-    Reads after ``site_lost_s`` are left unchanged. If such a read contains a key of the tail, the failed site
-    served it, and the checker must report that.
+    Reads after ``site_lost_s`` are left unchanged. If such a read contains a lost key, then the failed site was still
+    serving clients, which is a violation that the checker must report.
     """
-    tail = {write.key for write in lost_tail(history, site_lost_s)}
-    reads = tuple(
-        replace(read, keys=tuple(key for key in read.keys if key not in tail))
-        if read.started_s < site_lost_s
-        else read
-        for read in history.reads
-    )
-    return replace(history, writes=tuple(write for write in history.writes if write.key not in tail), reads=reads)
+    lost_keys = {write.key for write in lost_tail(history, site_lost_s)}
+
+    def remove_lost_keys(read: SetRead) -> SetRead:
+        return replace(read, keys=tuple(key for key in read.keys if key not in lost_keys))
+
+    writes = tuple(write for write in history.writes if write.key not in lost_keys)
+    reads = tuple(remove_lost_keys(read) if read.started_s < site_lost_s else read for read in history.reads)
+    return replace(history, writes=writes, reads=reads)
 
 
 def recovery_point_s(history: LedgerHistory, site_lost_s: float) -> float:

@@ -9,9 +9,10 @@ MAX_EXAMPLES = 5
 
 
 def make_result(rule: str, violations: Iterable[str], kept_text: str, broken_text: str) -> CheckResult:
-    """Return a rule's result: kept if there are no ``violations``, and broken otherwise.
+    """Return a rule's result: the rule was kept if there are no ``violations``, and broken otherwise.
 
-    The message is ``kept_text`` or ``broken_text``. In the latter, ``{count}`` stands for the number of violations.
+    The message is ``kept_text`` or ``broken_text``, respectively. ``{count}`` in ``broken_text`` is replaced by the
+    number of violations.
     """
     all_violations = tuple(violations)
     if not all_violations:

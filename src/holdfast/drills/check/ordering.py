@@ -10,6 +10,7 @@ before the other began. Overlapping operations may take effect in either order, 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
+from typing import NamedTuple
 
 from holdfast.drills.check.ledger_index import IndexedRead, LedgerIndex, bit_positions
 from holdfast.drills.check.messages import abbreviate, format_time, make_result, unknown_result
@@ -17,10 +18,17 @@ from holdfast.drills.history import Request
 from holdfast.drills.record import CheckResult
 from holdfast.model.grouping import group_by_key
 
-# A requirement is (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. A single
-# write is stored as (time, 1, position), because the integer ``1 << position`` can be as large as a bitset of all
-# keys.
-Requirement = tuple[float, int, int]
+
+class Requirement(NamedTuple):
+    """After the time ``from_s``, reads must contain the keys in the bitset ``bits << shift``.
+
+    The shift saves memory. The bitset of a single key, ``1 << position``, can be as large as a bitset of all keys, so
+    a single key is stored with ``bits=1`` and ``shift=position``.
+    """
+
+    from_s: float
+    bits: int
+    shift: int
 
 
 def check_stale(index: LedgerIndex) -> CheckResult:
@@ -31,7 +39,9 @@ def check_stale(index: LedgerIndex) -> CheckResult:
     """
     if not (total := len(index.primary_reads)):
         return unknown_result("stale", "No read at the primary endpoint.")
-    requirements = sorted((known_s, 1, position) for position, known_s in enumerate(index.known_since_s))
+    requirements = sorted(
+        Requirement(known_s, bits=1, shift=position) for position, known_s in enumerate(index.known_since_s)
+    )
     timed_reads = ((_earliest_effect_s(index, indexed_read), indexed_read) for indexed_read in index.primary_reads)
     return make_result(
         "stale",
@@ -51,9 +61,8 @@ def _find_incomplete_reads(
     """
     required_bits = cursor = 0
     for moment_s, indexed_read in sorted(timed_reads, key=lambda timed_read: timed_read[0]):
-        while cursor < len(requirements) and requirements[cursor][0] < moment_s:
-            _, bits, shift = requirements[cursor]
-            required_bits |= bits << shift
+        while cursor < len(requirements) and requirements[cursor].from_s < moment_s:
+            required_bits |= requirements[cursor].bits << requirements[cursor].shift
             cursor += 1
         if missing_bits := required_bits & ~indexed_read.bits:
             yield f"{format_read(indexed_read)} lacks {abbreviate(index.key_names(missing_bits))}"
@@ -104,22 +113,22 @@ def check_future(index: LedgerIndex) -> CheckResult:
     """Check that no read sees a write that had not begun. A violation means the drill's clock is wrong."""
     if not index.reads:
         return unknown_result("future", "There was no read before the final one.")
-    starts_s = [write.started_s for write in index.writes]
+    write_starts_s = [write.started_s for write in index.writes]
+    violations = []
+    for indexed_read in index.reads:
+        first_future_position = bisect_right(write_starts_s, indexed_read.read.ended_s)
+        if future_bits := _clear_bits_below(indexed_read.bits, first_future_position):
+            violations.append(f"{format_read(indexed_read)} saw {abbreviate(index.key_names(future_bits))}")
     return make_result(
         "future",
-        [
-            f"{format_read(indexed_read)} saw {abbreviate(index.key_names(future_bits))}"
-            for indexed_read in index.reads
-            if (future_bits := _bits_from(indexed_read.bits, bisect_right(starts_s, indexed_read.read.ended_s)))
-        ],
+        violations,
         f"None of {len(index.reads)} reads saw a write before it began.",
         f"{{count}} of {len(index.reads)} reads saw a write before it began: the drill's clock is wrong.",
     )
 
 
-def _bits_from(bits: int, position: int) -> int:
-    """Return ``bits`` with all bits below ``position`` cleared."""
-    return bits >> position << position
+def _clear_bits_below(bits: int, position: int) -> int:
+    return (bits >> position) << position
 
 
 def check_dual_primary(index: LedgerIndex) -> CheckResult:
@@ -147,12 +156,18 @@ def _format_timelines(timelines: Sequence[int]) -> str:
 
 
 def _find_old_timeline_writes(acked_writes: Sequence[tuple[Request, int]]) -> Iterator[str]:
-    """Describe each write that succeeded on an old timeline, but began after a success on a newer timeline."""
-    by_end_time = sorted(acked_writes, key=lambda pair: pair[0].ended_s)
+    """Describe each write that succeeded on an old timeline, but began after a success on a newer timeline.
+
+    ``acked_writes`` pairs each write with its timeline, and is sorted by the writes' start times.
+    """
+    acknowledgements = sorted((write.ended_s, timeline) for write, timeline in acked_writes)
     newest_timeline, cursor = -1, 0
     for write, timeline in acked_writes:
-        while by_end_time[cursor][0].ended_s < write.started_s:
-            newest_timeline, cursor = max(newest_timeline, by_end_time[cursor][1]), cursor + 1
+        # Advance over all acknowledgements that preceded the start of this write.
+        while acknowledgements[cursor][0] < write.started_s:
+            _, earlier_timeline = acknowledgements[cursor]
+            newest_timeline = max(newest_timeline, earlier_timeline)
+            cursor += 1
         if timeline < newest_timeline:
             on_host = f" on {write.host}" if write.host else ""
             yield (
@@ -170,13 +185,14 @@ def check_session(index: LedgerIndex) -> CheckResult:
     checked_count, violations = 0, list[str]()
     for session, reads in sorted(reads_by_session.items()):
         requirements = [
-            (index.writes[position].ended_s, 1, position) for position in write_positions.get(session, ())
+            Requirement(index.writes[position].ended_s, bits=1, shift=position)
+            for position in write_positions.get(session, ())
         ]
-        requirements += [(indexed_read.read.ended_s, indexed_read.bits, 0) for indexed_read in reads]
+        requirements += [Requirement(indexed_read.read.ended_s, indexed_read.bits, shift=0) for indexed_read in reads]
         requirements.sort()
         timed_reads = [(indexed_read.read.started_s, indexed_read) for indexed_read in reads]
         # Only reads that follow another operation of their session can break this rule.
-        checked_count += sum(started_s > requirements[0][0] for started_s, _ in timed_reads)
+        checked_count += sum(started_s > requirements[0].from_s for started_s, _ in timed_reads)
         violations += _find_incomplete_reads(index, timed_reads, requirements)
     if not checked_count:
         reason = "No session read at the primary endpoint after a write or a read of its own."

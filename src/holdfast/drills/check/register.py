@@ -37,6 +37,12 @@ class Register:
     is_missing: bool
 
     @property
+    def initial_version(self) -> int:
+        """The register's version at the start."""
+        _, version = self.initial_state
+        return version
+
+    @property
     def operation_count(self) -> int:
         """The number of reads, acknowledged writes and indeterminate writes."""
         return len(self.acked_writes) + len(self.indeterminate_writes) + len(self.reads)
@@ -124,15 +130,15 @@ def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
     if not total:
         return unknown_result(rule.name, rule.unknown_text)
     violations = [f"{register.key}: {text}" for register in registers for text in rule.find_violations(register)]
-    return make_result(
-        rule.name, violations, rule.kept_text.format(total=total), rule.broken_text.replace("{total}", str(total))
-    )
+    # `str.format` cannot be used here, because {count} must remain for `make_result` to fill in.
+    broken_text = rule.broken_text.replace("{total}", str(total))
+    return make_result(rule.name, violations, rule.kept_text.format(total=total), broken_text)
 
 
 def _find_duplicate_versions(register: Register) -> Iterator[str]:
     """Describe each version that was acknowledged twice.
 
-    This means that two leaders accepted writes, and that one of the two updates is lost.
+    Such a version shows that two leaders accepted writes, and that one of the two updates is lost.
     """
     for version, group in groupby(sorted(register.acked_writes, key=version_of), key=version_of):
         writers = [f"{write.session} at {format_time(write.ended_s)}" for write in group]
@@ -141,7 +147,7 @@ def _find_duplicate_versions(register: Register) -> Iterator[str]:
 
 
 def _values_by_version(register: Register) -> dict[int, str]:
-    """Return the value of each version that has a known writer."""
+    """Return the values of the initial version and of the versions that acknowledged writes created."""
     initial_value, initial_version = register.initial_state
     return {initial_version: initial_value} | {version_of(write): write.value for write in register.acked_writes}
 
@@ -158,7 +164,7 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
             )
     written_or_read_values = dict(values)
     for read in register.reads:
-        # If a version has no known writer, its first read determines its value.
+        # If no acknowledged write created this version, its first read determines its value.
         known_value = written_or_read_values.setdefault(read.version, read.value)
         if known_value != read.value:
             yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known_value}"
@@ -190,8 +196,10 @@ def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]
     """
     events = _version_events(register)
     by_end_time = sorted(events, key=lambda event: event.ended_s)
-    newest_version, newest_description, cursor = register.initial_state[1], "the initial version", 0
+    newest_version, newest_description = register.initial_version, "the initial version"
+    cursor = 0
     for event in events:
+        # Advance over all events that ended before this one began.
         while by_end_time[cursor].ended_s < event.started_s:
             if by_end_time[cursor].version > newest_version:
                 newest_version, newest_description = by_end_time[cursor].version, by_end_time[cursor].description
@@ -212,16 +220,16 @@ def _find_final_conflicts(register: Register) -> Iterator[str]:
         return
     value, version = register.final_state
     values = _values_by_version(register)
-    newest_version = max((event.version for event in _version_events(register)), default=register.initial_state[1])
+    newest_version = max((event.version for event in _version_events(register)), default=register.initial_version)
     if version < newest_version:
         yield f"it ended with version {version}, but version {newest_version} was known"
     if values.get(version, value) != value:
         yield f"its final value is {value}, but version {version} had the value {values[version]}"
     if version not in values and not any(write.value == value for write in register.indeterminate_writes):
         yield f"its final value is {value}, which was never written"
-    initial_version = register.initial_state[1]
-    acked_count = sum(initial_version < known_version <= version for known_version in values)
-    unacked_count = version - initial_version - acked_count
+    # Each version that no acknowledged write created must come from an indeterminate write.
+    acked_count = sum(register.initial_version < known_version <= version for known_version in values)
+    unacked_count = version - register.initial_version - acked_count
     if unacked_count > len(register.indeterminate_writes):
         yield (
             f"{unacked_count} of its versions were never acknowledged, "
@@ -289,7 +297,8 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
         if result.linearizable is None:
             unchecked_keys.append(register.key)
         elif not result.linearizable:
-            ending = f"ending at version {result.register[1]} ({result.register[0]})"
+            last_value, last_version = result.register
+            ending = f"ending at version {last_version} ({last_value})"
             violations.append(
                 f"{register.key}: no order explains more than {result.ordered_calls} operations, {ending}"
             )

@@ -29,7 +29,8 @@ class LedgerHistory:
     """The history of the ledger, a set to which clients only add keys.
 
     - ``writes``: one entry for each new key; the retries of an insert belong to the same entry.
-    - ``final_keys``: each member's keys after recovery, by member name. Empty if no member could be read.
+    - ``final_keys``: the keys on each member (one database server) after the cluster has recovered, by member name.
+      Empty if no member could be read.
     """
 
     writes: History
@@ -57,7 +58,7 @@ class RegisterWrite:
 
 @dataclass(frozen=True, slots=True)
 class RegisterRead:
-    """A read of one register at the primary endpoint."""
+    """A read of one register that was sent to the leader's address."""
 
     session: str
     key: str
@@ -94,7 +95,11 @@ class BankRead:
 
 @dataclass(frozen=True, slots=True)
 class BankHistory:
-    """The history of the bank workload. ``total`` is the initial sum of all balances, which must never change."""
+    """The history of the bank workload, in which clients transfer money between accounts.
+
+    ``total`` is the initial sum of all balances, which must never change. ``transfers_ok`` is the number of
+    acknowledged transfers.
+    """
 
     total: int
     transfers_ok: int

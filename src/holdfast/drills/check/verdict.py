@@ -17,8 +17,8 @@ def overall_verdict(
 ) -> tuple[Verdict, str]:
     """Return the verdict of a whole drill and the reason for it.
 
-    Any violation makes the verdict "broken". Otherwise the verdict is "kept" if the following arguments show that the
-    drill really tested the cluster, and "unknown" if they do not.
+    Any violation makes the verdict "broken". Without a violation, the verdict is "kept" only if the drill really
+    tested the cluster, and "unknown" otherwise. These arguments are the evidence for that:
 
     - ``acknowledged``, ``reads``: the numbers of successful writes and reads.
     - ``attempted_during_fault``: the number of writes that began while the fault was active.
