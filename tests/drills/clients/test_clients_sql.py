@@ -57,7 +57,7 @@ class Database:
                 return self.compare_and_set(*values)
             case register.SELECT_ALL:
                 return Rows(tuple((key, *each) for key, each in self.register.items()))
-            case bank.ADD:
+            case bank.ADD_TO_BALANCE:
                 pending.append((values[1], values[0]))
             case bank.COMMIT:
                 for account, amount in pending:
@@ -361,7 +361,7 @@ def test_transfers_leave_the_sum_alone() -> None:
 
 def test_a_transfer_without_its_commit_has_failed() -> None:
     broken = UnansweredError("reset by peer")
-    before = bank_on(Database(rule=only_on(bank.ADD, raising(broken))))
+    before = bank_on(Database(rule=only_on(bank.ADD_TO_BALANCE, raising(broken))))
     assert {each.outcome for each in before.histories[bank.TRANSFER]} == {Outcome.FAIL}
 
 

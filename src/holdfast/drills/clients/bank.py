@@ -28,7 +28,7 @@ TABLES = (
     "INSERT INTO account VALUES (0, 100), (1, 100), (2, 100), (3, 100), (4, 100)",
 )
 BEGIN = "BEGIN"
-ADD = "UPDATE account SET balance = balance + %s WHERE id = %s"
+ADD_TO_BALANCE = "UPDATE account SET balance = balance + %s WHERE id = %s"
 COMMIT = "COMMIT"
 
 # The balances of all accounts, and the address of the server that answered.
@@ -36,10 +36,11 @@ Balances = tuple[tuple[int, ...], str]
 
 
 async def _run_transfer(session: SqlSession, changes: tuple[tuple[int, int], ...], timeout_s: float) -> bool:
+    """Apply the (account, amount) ``changes`` in one transaction. Returns True if it commits, and raises if not."""
     try:
         await session.ask(BEGIN, timeout_s=timeout_s)
         for account, amount in changes:
-            await session.ask(ADD, (amount, account), timeout_s=timeout_s)
+            await session.ask(ADD_TO_BALANCE, (amount, account), timeout_s=timeout_s)
     except (RefusedError, UnansweredError) as error:
         # No COMMIT was sent, so the transaction cannot take effect.
         raise NotCommittedError(str(error)) from error
@@ -53,11 +54,14 @@ async def _read_balances(session: SqlSession, dialect: SqlDialect) -> Balances:
     await session.ask(dialect.begin_read, timeout_s=READ_TIMEOUT_S)
     rows = (await session.ask(dialect.balances, timeout_s=READ_TIMEOUT_S)).rows
     await session.ask(COMMIT, timeout_s=READ_TIMEOUT_S)
-    return tuple(int(balance) for balance, _ in rows), str(rows[0][1]) if rows else ""
+    if not rows:
+        return (), ""
+    _, server_address = rows[0]
+    return tuple(int(balance) for balance, _ in rows), str(server_address)
 
 
 class Bank(SqlLoad):
-    """Transfers of small amounts between accounts, and reads of all balances in one transaction."""
+    """Clients that transfer small amounts between accounts, and that read all balances in one transaction."""
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector, pace, run_name, clock)
@@ -86,7 +90,8 @@ class Bank(SqlLoad):
         changes = transfer_changes(source, target, self._random.randint(1, MAX_AMOUNT))
         started_s = self._clock()
         result = await self._pool.use(slot, partial(_run_transfer, changes=changes, timeout_s=self._pace.give_up_s))
-        self._transfers_ok += bool(result.value)
+        if result.value:
+            self._transfers_ok += 1
         self.record_result(RequestKind.WRITE, TRANSFER, intended_s, started_s, result)
 
     async def _read(self, number: int, intended_s: float) -> None:

@@ -1,7 +1,7 @@
 """The basis of all loads: request rates, scheduling, and the classification of failed requests.
 
 A load is one kind of simulated client that runs during a drill. Loads are open-loop: every request has a scheduled
-start and does not wait for earlier ones. A cluster that hangs therefore cannot hide how many clients it kept waiting.
+start and does not wait for earlier ones. Requests that a hanging cluster delays are therefore all measured.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 Clock = Callable[[], float]
 # A function that sends one request. It takes the request's sequence number and its scheduled start time.
 SendRequest = Callable[[int, float], Awaitable[None]]
-# Loads keep their data under this name: it is their schema, their key prefix and their folder.
+# The name of the SQL schema, the cache key prefix and the folder in which loads keep their data.
 DRILL_NAMESPACE = "holdfast_drill"
 # How long requests may take to end after their connections were aborted. Normally that takes one round trip.
 STOP_GRACE_S = 5.0
@@ -29,10 +29,10 @@ class LoadError(RunError):
 
 @dataclass(frozen=True, slots=True)
 class CustomerPace:
-    """The request rates and timeouts of customers at the edge.
+    """The request rates and timeouts of customers, the simulated visitors of a web application.
 
-    - ``write_timeout_s``: the timeout of one try of an order. It is longer than the eight seconds for which the
-      sample shop itself tries to place an order.
+    - ``write_timeout_s``: the timeout of one attempt to place an order. The sample shop (Holdfast's example
+      application) retries an order internally for eight seconds, so this timeout is longer.
     - ``give_up_s``: for how long after the first try a customer repeats an order whose outcome is unknown.
     - ``pause_s``, ``pause_max_s``: the pause between tries starts at ``pause_s`` and doubles up to ``pause_max_s``.
     """
@@ -50,7 +50,8 @@ class CustomerPace:
 class LoadPace:
     """The request rates and timeouts of all loads. A rate of zero disables that kind of request.
 
-    - ``sessions_per_host``: the initial number of sessions on each host, for the ledger load and for the cache load.
+    - ``sessions_per_host``: the initial number of sessions on each host, for the loads that insert unique keys into
+      the database or the cache.
     - ``max_sessions_per_host``: how many sessions a load may have on one host when the existing ones are busy.
     - ``give_up_s``: the timeout of a statement, after which its outcome is indeterminate.
     - ``grace_s``: how long a load that is being stopped waits for its running requests.
@@ -103,8 +104,9 @@ class RequestScheduler:
             self._first_error = self._first_error or task.exception()
 
     async def stop(self, grace_s: float, hang_up: Callable[[], None]) -> None:
-        """Stop issuing requests, and call ``hang_up`` if any are still running after ``grace_s``.
+        """Stop issuing requests, and wait up to ``grace_s`` for the running ones.
 
+        If some are still running then, ``hang_up`` is called to abort their connections.
         Re-raises the first unexpected exception of a client.
         """
         await _cancel_all(self._schedules)
@@ -131,7 +133,7 @@ async def _cancel_all(tasks: list[asyncio.Task[None]] | list[asyncio.Future[None
 class Load:
     """One kind of client: it issues requests, records their results, and finally reads the data back.
 
-    ``read_errors`` gives the error for each source, such as a member, whose data could not be read back.
+    ``read_errors`` maps the name of each server whose data could not be read back to the error message.
     """
 
     def __init__(self, pace: LoadPace, clock: Clock) -> None:
@@ -144,7 +146,7 @@ class Load:
     @property
     def histories(self) -> Mapping[str, History]:
         """All requests that have ended, by request type (`Request.path`), such as ``sql write``."""
-        # The dictionary is copied first, because lab tests read it from another thread while it grows.
+        # The dictionary is copied first, because some tests read this property from another thread during a drill.
         return {request_type: tuple(requests) for request_type, requests in list(self._requests.items())}
 
     @property
@@ -204,4 +206,5 @@ def outcome_of(error: Exception) -> Outcome:
     return Outcome.INDETERMINATE
 
 
+# The errors with which a request may fail during a fault.
 REQUEST_ERRORS = (NotSentError, RefusedError, UnansweredError, NotCommittedError, InDoubtError)

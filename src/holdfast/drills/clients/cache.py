@@ -13,8 +13,8 @@ from holdfast.wire.cache import CacheAddress, CacheSession, open_cache
 T = TypeVar("T")
 # The type of request that this load records in `Request.path`.
 WRITE = "cache write"
-# Keys live longer than any drill. Expiry removes the keys that an aborted drill leaves behind.
-EXPIRE_S = 3600
+# The keys' time to live is longer than any drill. They expire so that an aborted drill leaves nothing behind.
+KEY_TTL_S = 3600
 READ_TIMEOUT_S = 10.0
 FINAL_READ_TIMEOUT_S = 30.0
 
@@ -23,7 +23,7 @@ class CacheConnector(Connector):
     """Opens sessions on the cache."""
 
     async def open_primary(self, host: str) -> CacheSession:
-        """Open a session from a host to the primary, through the host's router. Raises NotSentError, WireError."""
+        """Open a session from a host to the primary, through the host's proxy. Raises NotSentError, WireError."""
         local_port = await self.connections.forward_port(host, self.endpoints.port)
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
@@ -66,11 +66,11 @@ class CacheLoad(SessionLoad[CacheSession]):
         session_name, started_s = slot.session, self._clock()
         key = f"{self._prefix}{session_name}:{slot.write_count}"
         timeout_s = self._pace.give_up_s
-        result = await self._pool.use(slot, lambda cache: cache.put(key, "1", EXPIRE_S, timeout_s=timeout_s))
+        result = await self._pool.use(slot, lambda cache: cache.put(key, "1", KEY_TTL_S, timeout_s=timeout_s))
         self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key=key, session=session_name)
 
     async def read_back(self) -> None:
-        """Read the surviving keys. If that fails on every host, store the reason in ``read_errors``."""
+        """Read the cache's remaining keys. If that fails on every host, store the reason in ``read_errors``."""
         try:
             self._final_keys = await self._run_from_any_host(
                 lambda cache: cache.keys(self._prefix, timeout_s=READ_TIMEOUT_S)

@@ -1,4 +1,7 @@
-"""Customers of one application. They read pages; in the sample shop they also place and list orders."""
+"""Customers: the simulated visitors of one application.
+
+They read pages. In the sample shop, which is Holdfast's example application, they also place and list orders.
+"""
 
 import asyncio
 import time
@@ -15,19 +18,21 @@ from holdfast.wire.http import HttpRequester
 
 # The types of request that this load records in `Request.path`.
 READ, STATIC, WRITE = "read page", "read static", "write order"
-# The final read of the orders is recorded under this name, because it goes through the edge and not to a member.
+# Final reads are recorded under the name of the server that was read. The orders are read through the edge (the
+# load balancer), so their final read has this name.
 EDGE = "edge"
 # The session name of the client that lists the orders; see `CustomerLoad`.
 AUDITOR = "auditor"
-PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
-TIMEOUT_S = 5.0
+PAGES = ("/api/products", "/")
+STATIC_PAGE = "/static/shop.css"
+STATIC_PAGE_CHECK_TIMEOUT_S = 5.0
 # This limits only retries; first tries keep their rate. Without the limit, retries reached 70 to 200 requests per
-# second during an outage, and a lab on a small computer did not recover from that load.
+# second during an outage, and a test cluster on a small computer did not recover from that load.
 MAX_CONCURRENT_RETRIES = 4
 
 
 class CustomerLoad(Load):
-    """The customers of the sample shop. For any other application, they only read its start ``page``.
+    """The customers of one application. Unless it is the sample shop, they only read its start ``page``.
 
     Customers keep their request rate even if the shop is slow or down. One more client, the auditor, repeatedly
     lists all orders of this run. Its reads are recorded only while the list fits in one response (1,000 orders),
@@ -50,15 +55,16 @@ class CustomerLoad(Load):
 
     async def prepare(self) -> None:
         """Detect whether the application is the shop, and find its latest order number. Raises LoadError."""
-        # An application that is served below a URL path is never treated as the shop, because the shop's URLs on that
-        # domain would belong to another application.
+        # The shop's URLs start at the root of the domain. If this application is served below a path such as /blog,
+        # those URLs belong to another application, so this one is never treated as the shop.
         self.is_shop = self._start_page == "/" and await shop.is_sample_shop(self._client)
         if not self.is_shop:
             self._pages = (self._start_page,)
             return
         existing_orders = await shop.read_all_orders(self._client)
-        self._last_preexisting_order = existing_orders[-1][1] if existing_orders else 0
-        if (await shop.read_page(self._client, STATIC_PAGE, TIMEOUT_S, shop.judge_shop_page)).outcome is Outcome.OK:
+        self._last_preexisting_order = max((number for _, number in existing_orders), default=0)
+        attempt = await shop.read_page(self._client, STATIC_PAGE, STATIC_PAGE_CHECK_TIMEOUT_S, shop.judge_shop_page)
+        if attempt.outcome is Outcome.OK:
             self._pages = (*PAGES, STATIC_PAGE)
 
     async def start(self, begun_s: float) -> None:
@@ -78,22 +84,26 @@ class CustomerLoad(Load):
 
     async def _order(self, _number: int, intended_s: float) -> None:
         """Place an order, and retry it with the same key while the outcome is unknown, for up to ``give_up_s``."""
-        key, pace, started_s = f"{self._key_prefix}{uuid4().hex}", self._pace.customers, self._clock()
+        key = f"{self._key_prefix}{uuid4().hex}"
+        pace, started_s = self._pace.customers, self._clock()
         attempt = first_attempt = await shop.place_order(self._client, key, pace.write_timeout_s)
-        tries, in_doubt = 1, attempt.outcome is Outcome.INDETERMINATE
+        tries = 1
+        was_indeterminate = attempt.outcome is Outcome.INDETERMINATE
         while attempt.should_retry and self._clock() - started_s < pace.give_up_s:
             await asyncio.sleep(min(pace.pause_s * 2 ** (tries - 1), pace.pause_max_s))
             async with self._retry_slots:
                 if self._clock() - started_s >= pace.give_up_s:
                     break
                 attempt = await shop.place_order(self._client, key, pace.write_timeout_s)
-            tries, in_doubt = tries + 1, in_doubt or attempt.outcome is Outcome.INDETERMINATE
+            tries += 1
+            if attempt.outcome is Outcome.INDETERMINATE:
+                was_indeterminate = True
         # An earlier unanswered try may have taken effect even if a later one was refused.
-        outcome = Outcome.INDETERMINATE if in_doubt and attempt.outcome is Outcome.FAIL else attempt.outcome
+        outcome = Outcome.INDETERMINATE if was_indeterminate and attempt.outcome is Outcome.FAIL else attempt.outcome
         request = Request(
             RequestKind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, attempt.order_number
         )
-        # Each order is a separate session, which includes its retries.
+        # For the checker, each order and its retries form a client session of their own.
         self.record(replace(request, host=attempt.host, reason=first_attempt.reason, session=key))
 
     async def _audit(self, _number: int, _intended_s: float) -> None:

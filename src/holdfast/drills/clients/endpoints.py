@@ -1,4 +1,9 @@
-"""The endpoints that loads connect to: applications, local routers and members."""
+"""The addresses to which a drill's clients connect, derived from the cluster's design.
+
+A *member* is one service on one host. A *router* is the proxy on an application's host, which forwards connections
+to the database or the cache. A *binding* links a member that uses a service to the server that offers it. The
+server's *offer* has a port and *terms*, which are the connection details, such as the account name.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -32,13 +37,14 @@ class Application:
 
 
 def applications(design: Design, ca: Path, site: str = "") -> tuple[Application, ...]:
-    """Return every application, addressed by its own domain; empty if the cluster has no entry address.
+    """Return every application, addressed by its own domain; empty if the cluster has no address for visitors.
 
     With two sites, each application has the addresses of both sites, and those of ``site`` come first.
     """
     terms_by_name = {
         binding.server.component: binding.offer.terms for binding in bindings_of_kind(design.bindings, HttpTerms)
     }
+    # False sorts before True, so ``site`` comes first.
     site_specs = sorted(design.spec.by_site, key=lambda site_spec: site_spec.hosts[0].site != site)
     addresses = [address for site_spec in site_specs for address in _entry_addresses(site_spec)]
     if not addresses:
@@ -47,15 +53,15 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
     for name, terms in sorted(terms_by_name.items()):
         domain = next(iter(requestable_names(terms.domains)), "")
         clients = tuple(HttpClient(f"https://{address}", ca, host_header=domain) for address in addresses)
-        result.append(Application(name, clients[0], terms.path or "/", clients[1:]))
+        result.append(Application(name, client=clients[0], page=terms.path or "/", fallbacks=clients[1:]))
     return tuple(result)
 
 
 def _entry_addresses(spec: Spec) -> tuple[str, ...]:
     """Return the addresses at which visitors reach a site: normally its floating address.
 
-    Without a floating address, a cluster that has two sites or uses WireGuard is reached at its edge hosts. Any other
-    cluster has no known entry address.
+    Without a floating address, a cluster that has two sites or uses WireGuard is reached at its edge hosts. For any
+    other cluster, the address is not known and the result is empty.
     """
     if spec.edge.vip:
         return (spec.edge.vip,)
@@ -78,9 +84,9 @@ class MemberEndpoint:
 class Endpoints:
     """How applications reach a database or a cache.
 
-    - ``client_hosts``: the hosts that have a router to the layer.
+    - ``client_hosts``: the hosts that have a router to the database or cache.
     - ``port``: the port on which that router listens.
-    - ``servers``: the layer's members.
+    - ``servers``: the members of the database or cache.
     - ``secret_name``: the vault entry that holds the password of ``user``.
     """
 
@@ -151,7 +157,9 @@ def _server_bindings(design: Design, terms_class: type[T]) -> list[Binding[T]]:
 def _router_bindings(design: Design, terms_class: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
     """Return one binding for each router to the layer of ``servers``. ``terms_class`` selects the kind of router."""
     # A router's offer matches if it names the servers' layer, or no layer at all.
-    layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
+    layers = [""]
+    if servers:
+        layers.append(design.contexts[servers[0].server].layer.name)
     return _unique_by_server(
         binding for binding in bindings_of_kind(design.bindings, terms_class) if binding.offer.layer in layers
     )

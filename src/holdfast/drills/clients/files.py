@@ -8,8 +8,11 @@ from holdfast.drills.connections import HostConnections
 from holdfast.model.quoting import shell_argv
 from holdfast.wire.base import WireError
 
-# Each file is changed only once, so it does not matter if a fault delays some changes and reorders them.
+# The client makes this many changes, each to a different file. The result therefore does not depend on their order,
+# which a fault may disturb.
 FILE_COUNT = 45
+# A file's name starts with the change that is made to it.
+CHANGE_KINDS = ("shortened", "deleted", "added")
 CHANGES_PER_S, LISTINGS_PER_S = 0.5, 1.0
 # The arguments are the test folder, the files' text, and the files' names. The script fails unless the folder's
 # parent is mounted.
@@ -43,16 +46,14 @@ class FileLoad(Load):
     async def prepare(self) -> None:
         """Create the files that will be shortened or deleted. Raises LoadError."""
         names = [name for name in map(_file_name, range(FILE_COUNT)) if not name.startswith("added")]
-        if (
-            await self._run(self._hosts[0], shell_argv(_CREATE_SCRIPT, self._folder, ORIGINAL_TEXT, " ".join(names)))
-            is None
-        ):
+        argv = shell_argv(_CREATE_SCRIPT, self._folder, ORIGINAL_TEXT, " ".join(names))
+        if await self._run(self._hosts[0], argv) is None:
             raise LoadError(f"cannot create files in {self._folder} on {self._hosts[0]}")
 
     async def start(self, begun_s: float) -> None:
         """Start changing and listing the files."""
         self._scheduler.begin(CHANGES_PER_S, self._change, begun_s)
-        self._scheduler.begin(LISTINGS_PER_S, self._list_in_turn, begun_s)
+        self._scheduler.begin(LISTINGS_PER_S, self._list_on_next_host, begun_s)
 
     async def read_back(self) -> None:
         """Read all files once more on every host."""
@@ -72,11 +73,12 @@ class FileLoad(Load):
         path = f"{self._folder}/{name}"
         content = None if name.startswith("deleted") else CHANGED_TEXT
         # Each host in turn makes three changes: it shortens a file, deletes one, and adds one.
-        host = self._hosts[number // 3 % len(self._hosts)]
-        if await self._run(host, shell_argv(_WRITE_SCRIPT, path, content) if content else ("rm", path)) is not None:
+        host = self._hosts[(number // len(CHANGE_KINDS)) % len(self._hosts)]
+        argv = shell_argv(_WRITE_SCRIPT, path, content) if content else ("rm", path)
+        if await self._run(host, argv) is not None:
             self._changes.append(FileChange(name, content, self._clock()))
 
-    async def _list_in_turn(self, number: int, _intended_s: float) -> None:
+    async def _list_on_next_host(self, number: int, _intended_s: float) -> None:
         await self._list(self._hosts[number % len(self._hosts)])
 
     async def _list(self, host: str) -> bool:
@@ -99,4 +101,5 @@ class FileLoad(Load):
 
 
 def _file_name(number: int) -> str:
-    return f"{('shortened', 'deleted', 'added')[number % 3]}-{number}"
+    change_kind = CHANGE_KINDS[number % len(CHANGE_KINDS)]
+    return f"{change_kind}-{number}"

@@ -13,9 +13,8 @@ from holdfast.wire.sql import SqlSession
 
 # The types of request that this load records in `Request.path`.
 WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
-# Reads in a long-lived session that never writes. A session that writes blocks when its leader loses the
-# synchronous standbys. A read-only session does not block, so it keeps reading from a deposed leader until the
-# router disconnects it.
+# The type of the reads in a long-lived, read-only session. These reads can detect a former leader that still serves
+# clients. A session that also writes cannot: it blocks as soon as its server loses the synchronous standbys.
 READ_LONG_LIVED = "sql read in a kept session"
 # The table has no unique constraint, because a row that is written twice must appear twice. `create_tables` replaces
 # {row_key} with a generated column if the engine requires a primary key, and with nothing otherwise.
@@ -23,15 +22,16 @@ TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 
 async def _read_keys(session: SqlSession, statement: LiteralString) -> tuple[tuple[str, ...], str]:
-    text, address = (await session.ask(statement, timeout_s=READ_TIMEOUT_S)).rows[0]
-    return tuple(text.split()), str(address)
+    """Return all keys of the ledger, and the address of the server that answered."""
+    joined_keys, address = (await session.ask(statement, timeout_s=READ_TIMEOUT_S)).rows[0]
+    return tuple(joined_keys.split()), str(address)
 
 
 class Ledger(SqlLoad):
     """The clients of the ledger. They insert keys at the leader, and read all keys at the leader and at replicas.
 
     In addition, one long-lived session on each host only reads at the leader, like a session in a connection pool.
-    Unless that session is terminated after a failover, the deposed leader keeps serving it.
+    Unless that session is terminated after a failover, the former leader keeps serving it.
     """
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
@@ -44,7 +44,7 @@ class Ledger(SqlLoad):
 
     @property
     def final_keys(self) -> dict[str, frozenset[str] | None]:
-        """The keys that are on every member that could be read."""
+        """The keys that all readable database servers had in the end; None if no server could be read."""
         key_sets = [frozenset(keys) for keys in self._final_by_member.values()]
         return {WRITE: frozenset.intersection(*key_sets) if key_sets else None}
 
@@ -69,15 +69,18 @@ class Ledger(SqlLoad):
             return
         slot.write_count += 1
         session_name, started_s = slot.session, self._clock()
-        row, statement = (self._run_name, session_name, slot.write_count), self._connector.dialect.insert
+        row = (self._run_name, session_name, slot.write_count)
+        statement = self._connector.dialect.insert
 
         async def insert(session: SqlSession) -> tuple[int | None, str]:
+            """Insert the row. Return the server's timeline (a number that rises at each failover) and its address."""
             timeline, address = (await execute(session, statement, *row, timeout_s=self._pace.give_up_s)).rows[0]
             return None if timeline is None else int(timeline), str(address)
 
         result = await self._pool.use(slot, insert)
         timeline, address = result.value or (None, "")
-        key, host = "/".join(map(str, row)), self._connector.endpoints.host_name(address)
+        key = "/".join(map(str, row))
+        host = self._connector.endpoints.host_name(address)
         self.record_result(
             RequestKind.WRITE,
             WRITE,
@@ -101,8 +104,8 @@ class Ledger(SqlLoad):
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, request_type, intended_s, started_s, result, host=node)
         if result.value is not None:
-            # Different pools use the same session names. Read-only sessions get the request type as a suffix, so
-            # that the checker does not take them for the writers' sessions, which must see their own writes.
+            # Different pools use the same session names, so read-only sessions get the request type as a suffix.
+            # Otherwise the checker would confuse them with the writers' sessions, which must see their own writes.
             unique_name = session_name if request_type == READ else f"{session_name} of {request_type}"
             self._reads.append(SetRead(unique_name, endpoint, started_s, ended_s, keys, node))
 

@@ -1,4 +1,4 @@
-"""Start and stop all loads of a drill together, on one clock."""
+"""Start and stop all loads of a drill together, on one clock. A load is one kind of simulated client."""
 
 import asyncio
 import gc
@@ -59,8 +59,9 @@ class Loads:
         - ``applications``: the applications that customers visit.
         - ``ca``: the CA's certificate file.
         - ``run_name``: a short name for this drill, of letters, digits and ``-``.
-        - ``shop_only``: run no SQL or cache clients.
-        - ``ledgers_only``: omit the register and bank loads, whose checks do not tolerate any lost write.
+        - ``shop_only``: run only the applications' customers, and no SQL or cache clients.
+        - ``ledgers_only``: of the SQL loads, run only the ledger, which inserts unique keys. Use this if writes may
+          be lost, because the checks of the register and bank loads do not tolerate that.
         - ``changes_files``: add a client of the shared folder.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run_name):
@@ -104,7 +105,8 @@ class Loads:
         The name is "" if the cluster has only one application, or if the load is not a `CustomerLoad`.
         """
         data_loads: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache, self.files)
-        return (*self.customers.items(), *(("", load) for load in data_loads if load is not None))
+        unnamed_loads = [("", load) for load in data_loads if load is not None]
+        return (*self.customers.items(), *unnamed_loads)
 
     async def start(self) -> None:
         """Create the tables, open all sessions, then start all loads together.
@@ -131,7 +133,7 @@ class Loads:
                 raise error
 
     async def read_back(self) -> Mapping[str, str]:
-        """Read the final data on every member; return the reason for each source that could not be read.
+        """Read the final data of all loads. Return an error message for each server or load that could not be read.
 
         Call this after the cluster has recovered. Replicas are given time to catch up with the leader.
         """
@@ -192,5 +194,7 @@ def _make_file_load(design: Design, connections: HostConnections, pace: LoadPace
     members = members_offering(design, SharedFolderTerms.kind)
     if not members:
         return None
-    hosts = tuple(member.host for member in members if member.component == members[0].component)
-    return FileLoad(connections, mount_point(design.contexts[members[0]].layer.name), hosts, pace, clock)
+    first_member = members[0]
+    hosts = tuple(member.host for member in members if member.component == first_member.component)
+    mount = mount_point(design.contexts[first_member].layer.name)
+    return FileLoad(connections, mount, hosts, pace, clock)

@@ -1,4 +1,7 @@
-"""The register workload: many sessions compare-and-set a few keys, to detect two leaders that write at once."""
+"""The register workload: many sessions compare-and-set a few keys, to detect two leaders that write at once.
+
+A register is a table row with a key, a value and a version number.
+"""
 
 import time
 from functools import partial
@@ -19,8 +22,8 @@ from holdfast.wire.sql import SqlSession
 
 # The types of request that this load records in `Request.path`.
 READ, SET = "register read", "register set"
-NAMES = ("x", "y", "z")
-INITIAL_STATE = ("0", 0)
+REGISTER_KEYS = ("x", "y", "z")
+INITIAL_STATE = ("0", 0)  # The value and the version.
 TABLES = (
     "CREATE TABLE register (k varchar(9) PRIMARY KEY, v text NOT NULL, ver bigint NOT NULL)",
     "INSERT INTO register VALUES ('x', '0', 0), ('y', '0', 0), ('z', '0', 0)",
@@ -40,7 +43,7 @@ async def _read_all_registers(session: SqlSession) -> dict[str, tuple[str, int]]
 
 
 class Registers(SqlLoad):
-    """The clients of the registers. Each one reads a register, and then sets it unless its value has changed."""
+    """The clients of the registers. Each reads a register, then writes it if it still has the value that was read."""
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector, pace, run_name, clock)
@@ -51,7 +54,7 @@ class Registers(SqlLoad):
     @property
     def history(self) -> RegisterHistory:
         """The history that the clients recorded."""
-        initial = dict.fromkeys(NAMES, INITIAL_STATE)
+        initial = dict.fromkeys(REGISTER_KEYS, INITIAL_STATE)
         return RegisterHistory(tuple(self._writes), tuple(self._reads), initial, self._final_states)
 
     async def start(self, begun_s: float) -> None:
@@ -61,10 +64,11 @@ class Registers(SqlLoad):
     async def _read_and_set(self, number: int, intended_s: float) -> None:
         if (slot := self.take_slot(number)) is None:
             return
-        # Rotate keys more slowly than hosts, or each host would always use the same register.
-        key = NAMES[(number // len(self._hosts)) % len(NAMES)]
+        # Requests rotate through the hosts. The key changes only after each full rotation, because otherwise each
+        # host would always use the same register.
+        key = REGISTER_KEYS[(number // len(self._hosts)) % len(REGISTER_KEYS)]
         if (value := await self._read(slot, key, intended_s)) is not None:
-            # The read released the slot. Take it again, so that the write uses the same session.
+            # The read returned its session (``slot``) to the pool. Reserve it again for the write.
             slot.is_busy = True
             await self._set(slot, key, value)
 
@@ -92,6 +96,7 @@ class Registers(SqlLoad):
         result = await self._pool.use(slot, compare_and_set)
         if result.outcome is Outcome.OK and result.value is None:
             result = Result(Outcome.FAIL, reason="the register had another value")
+        # The write follows its read and has no scheduled start, so it counts as scheduled when it started.
         ended_s = self.record_result(RequestKind.WRITE, SET, started_s, started_s, result, key=key)
         self._writes.append(
             RegisterWrite(session_name, key, value, expected_value, result.value, started_s, ended_s, result.outcome)

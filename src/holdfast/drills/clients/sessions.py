@@ -1,4 +1,4 @@
-"""Session pools, which lend sessions to the requests of a load and reconnect after a failure."""
+"""Session pools for the loads (simulated clients) of a drill. A pool reconnects its sessions after a failure."""
 
 import asyncio
 import time
@@ -30,7 +30,7 @@ class Connection(Protocol):
 ConnectionT = TypeVar("ConnectionT", bound=Connection)
 T = TypeVar("T")
 # The longest time for which one login delays the next; see `LoginQueue`.
-TURN_S = 1.0
+MAX_LOGIN_TURN_S = 1.0
 # The pause before `run_from_any_host` tries all hosts again.
 RETRY_PAUSE_S = 0.5
 
@@ -69,11 +69,12 @@ class LoginQueue:
 
     A route is any value that identifies how a server is reached, such as the local port of an SSH tunnel.
 
-    A login costs the client and the server about 10 ms of processor time, and in a lab the cluster under test shares
-    those processors. A login that hangs delays the next one by at most ``turn_s`` seconds.
+    A login costs the client and the server about 10 ms of processor time. If the cluster runs on the same computer as
+    the clients, many logins at once would slow its recovery. A login that hangs delays the next one by at most
+    ``turn_s`` seconds.
     """
 
-    def __init__(self, turn_s: float = TURN_S) -> None:
+    def __init__(self, turn_s: float = MAX_LOGIN_TURN_S) -> None:
         self._turn_s = turn_s
         self._semaphores: defaultdict[Hashable, asyncio.Semaphore] = defaultdict(partial(asyncio.Semaphore, 1))
 
@@ -89,6 +90,7 @@ class LoginQueue:
         try:
             yield
         finally:
+            # If the timer is already due, it releases the semaphore itself.
             if loop.time() < release_timer.when():
                 release_timer.cancel()
                 semaphore.release()
@@ -125,8 +127,8 @@ class SessionPool(Generic[ConnectionT]):
     connection or raises NotSentError or WireError.
 
     At most ``per_host`` logins run at once on a host, because a login costs far more than an insert. If every request
-    without a session started a login, the logins after an outage would starve each other, and the drill would measure
-    only its own clients. ``skipped_requests`` counts the requests that found no session.
+    without a session started a login, the logins after an outage would slow each other down. The drill would then
+    report that delay as the cluster's outage. ``skipped_requests`` counts the requests that found no session.
     """
 
     def __init__(
@@ -166,7 +168,8 @@ class SessionPool(Generic[ConnectionT]):
         host_slots = [slot for slot in self.slots if slot.host == host]
         free_slots = [slot for slot in host_slots if not slot.is_busy]
         slot = next((slot for slot in free_slots if slot.connection), None)
-        if slot is None and sum(slot.is_connecting for slot in host_slots) < self._per_host:
+        running_logins = sum(slot.is_connecting for slot in host_slots)
+        if slot is None and running_logins < self._per_host:
             if free_slots:
                 slot = free_slots[0]
             elif len(host_slots) < self._max_per_host:
@@ -183,7 +186,8 @@ class SessionPool(Generic[ConnectionT]):
     async def use(self, slot: Slot[ConnectionT], work: Callable[[ConnectionT], Awaitable[T]]) -> Result[T]:
         """Run one request in a slot that `take` has returned, then release the slot.
 
-        An indeterminate request ends its session: the slot continues under a new session name.
+        If the request's outcome is unknown, it may still take effect later. The slot then gets a new session name, so
+        that the requests of one session never overlap.
         """
         try:
             connection = slot.connection or await self._open(slot)
@@ -191,9 +195,9 @@ class SessionPool(Generic[ConnectionT]):
         except REQUEST_ERRORS as error:
             result = Result(outcome_of(error), reason=str(error))
             if not isinstance(error, InDoubtError):
-                await self._drop(slot)
+                await self._disconnect(slot)
         except asyncio.CancelledError:
-            await self._drop(slot)
+            await self._disconnect(slot)
             raise
         finally:
             slot.is_busy = False
@@ -214,7 +218,7 @@ class SessionPool(Generic[ConnectionT]):
             slot.is_connecting = False
         return slot.connection
 
-    async def _drop(self, slot: Slot[ConnectionT]) -> None:
+    async def _disconnect(self, slot: Slot[ConnectionT]) -> None:
         connection, slot.connection = slot.connection, None
         if connection:
             connection.hang_up()
@@ -229,7 +233,7 @@ class SessionPool(Generic[ConnectionT]):
     async def close(self) -> None:
         """End all sessions."""
         self.hang_up()
-        await asyncio.gather(*(self._drop(slot) for slot in self.slots), return_exceptions=True)
+        await asyncio.gather(*(self._disconnect(slot) for slot in self.slots), return_exceptions=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,7 +287,7 @@ class SessionLoad(Load, Generic[ConnectionT]):
     ) -> float:
         """Record a request that ends now, and return its end time. ``fields`` are optional fields of `Request`."""
         ended_s = self._clock()
-        # A read has no effect, so an unanswered one has simply failed.
+        # A read changes nothing, so its outcome is never indeterminate: an unanswered read counts as failed.
         outcome = Outcome.FAIL if kind is RequestKind.READ and result.outcome is not Outcome.OK else result.outcome
         self.record(
             Request(kind, request_type, intended_s, started_s, ended_s, outcome, reason=result.reason, **fields)

@@ -1,4 +1,4 @@
-"""A client of the sample shop: its requests, and the classification of the responses."""
+"""A client of the sample shop, Holdfast's example application: its requests, and how responses are classified."""
 
 import asyncio
 import time
@@ -71,11 +71,12 @@ def judge_shop_page(path: str, response: HttpResponse) -> Attempt:
 def judge_availability(_path: str, response: HttpResponse) -> Attempt:
     """Classify the response of an application other than the shop, during a drill.
 
-    Only 5xx is a failure. A redirect to a login page, or a refusal, still shows that the application answers.
+    Only 5xx is a failure. A redirect to a login page, or a 4xx status, still shows that the application answers.
     """
-    is_served = response.status < 500
-    reason = "" if is_served else f"HTTP {response.status}"
-    return Attempt(Outcome.OK if is_served else Outcome.FAIL, response.headers.get("x-served-by", ""), reason=reason)
+    host = response.headers.get("x-served-by", "")
+    if response.status < 500:
+        return Attempt(Outcome.OK, host)
+    return Attempt(Outcome.FAIL, host, reason=f"HTTP {response.status}")
 
 
 def judge_capacity_page(path: str, response: HttpResponse) -> Attempt:
@@ -98,8 +99,8 @@ def judge_order(response: HttpResponse) -> Attempt:
     number = parse_json_object(response.body).get("id")
     if response.status in (200, 201) and isinstance(number, int) and number > 0:
         return Attempt(Outcome.OK, host, number)
-    refused = 400 <= response.status < 500
-    return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {response.status}")
+    was_refused = 400 <= response.status < 500
+    return Attempt(Outcome.FAIL if was_refused else Outcome.INDETERMINATE, host, reason=f"HTTP {response.status}")
 
 
 async def is_sample_shop(client: HttpRequester) -> bool:
@@ -117,8 +118,8 @@ async def read_all_orders(
     """
     orders: list[tuple[str, int]] = []
     deadline_s = time.monotonic() + timeout_s
+    last_number = after_number
     while True:
-        last_number = orders[-1][1] if orders else after_number
         batch, reason = await read_orders_page(client, last_number)
         if batch == []:
             return tuple(orders)
@@ -127,9 +128,11 @@ async def read_all_orders(
                 raise LoadError(f"orders after {last_number} could not be read within {timeout_s:g} s: {reason}")
             await asyncio.sleep(pause_s)
             continue
-        if any(later <= earlier for earlier, later in pairwise([last_number, *(number for _, number in batch)])):
+        numbers = [number for _, number in batch]
+        if any(later <= earlier for earlier, later in pairwise([last_number, *numbers])):
             raise LoadError(f"the shop lists orders after {last_number} that are not sorted by number")
         orders += batch
+        last_number = numbers[-1]
 
 
 async def read_orders_page(

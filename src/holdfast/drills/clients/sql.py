@@ -1,7 +1,8 @@
-"""The basis of all SQL loads: sessions that start on the applications' hosts and use those hosts' routers.
+"""The basis of all SQL loads, the simulated database clients of a drill.
 
-The clients run on this computer and reach the routers through SSH tunnels. So they share one clock, nothing has to be
-installed on the servers, and a host that is partitioned from the others still has clients.
+The clients connect as an application does: through the *router*, a proxy on each application host. They run on
+the operator's computer and reach the routers through SSH tunnels. As a result, they share one clock, nothing has to
+be installed on the servers, and a host that is partitioned from the others still has clients.
 """
 
 import asyncio
@@ -46,7 +47,7 @@ class SqlConnector(Connector):
         return await self._open(host, self.endpoints.replica_port)
 
     async def open_member(self, server: MemberEndpoint) -> SqlSession:
-        """Open a session to one member, from that member's host. Raises NotSentError, WireError."""
+        """Open a session directly to one database server, from its own host. Raises NotSentError, WireError."""
         return await self._open(server.host, server.port, server.address)
 
     async def _open(self, host: str, port: int, address: str = "127.0.0.1") -> SqlSession:
@@ -76,6 +77,7 @@ async def run_on_leader(connector: SqlConnector, work: Callable[[SqlSession], Aw
 async def create_tables(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
     """Create the tables of the loads, after dropping those of an earlier drill. Raises LoadError."""
     dialect = connector.dialect
+    # {row_key} stands for a generated primary key column, which some engines require.
     definitions = (statement.replace("{row_key}", dialect.row_key) for statement in statements)
     script = (*dialect.drop, *dialect.create, *definitions)
     await run_on_leader(connector, partial(_run_all, statements=script), SETUP_TIMEOUT_S)
@@ -94,7 +96,7 @@ async def _run_all(session: SqlSession, statements: tuple[LiteralString, ...]) -
 async def read_all_members(
     connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], timeout_s: float = FINAL_READ_TIMEOUT_S
 ) -> tuple[dict[str, T], dict[str, str]]:
-    """Read from every member directly, once it has replayed up to the leader's current position.
+    """Run ``read`` on every member (database server), once it has replayed the log up to the leader's position.
 
     Returns two dictionaries by member name: the answers, and the error messages of the members that failed to answer.
     """
@@ -111,7 +113,8 @@ async def read_all_members(
         return {}, {server.member: str(error) for server in servers}
 
     async def read_if_replayed(session: SqlSession) -> T:
-        if not (await session.ask(dialect.has_replayed, (position,), timeout_s=READ_TIMEOUT_S)).rows[0][0]:
+        has_replayed = (await session.ask(dialect.has_replayed, (position,), timeout_s=READ_TIMEOUT_S)).rows[0][0]
+        if not has_replayed:
             raise LoadError(f"the member has not replayed up to the leader's position {position} yet")
         return await read(session)
 
