@@ -1,1 +1,1 @@
-"""Engine-independent faults, their targets and injection, and the scenarios built from them."""
+"""Faults for drills: their definitions, how their hosts are selected, how they are injected, and the scenarios."""

@@ -1,6 +1,7 @@
-"""The catalogue: the faults of a design, and the drills that use them to simulate known disasters.
+"""The catalogue: the faults that can be injected into a cluster, and the drills (scenarios) that use them.
 
-Each known disaster has a code, such as ``A1``. Faults and scenarios list the codes that they cover.
+A *known disaster* is a kind of failure that a cluster should survive. Each has a code, such as ``A1`` for a crash of
+the database's leader. Faults and scenarios list the codes of the disasters that they simulate.
 """
 
 import re
@@ -40,6 +41,7 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
 def _adapt_to_layer(fault: Fault, engine: str, component: str, design: Design) -> Fault:
     """Adapt an engine's fault to one layer: in a layer called news, ``ENGINE-memory`` becomes ``news-memory``.
 
+    A layer is one database, cache or application of the cluster, and its engine is the software that it runs.
     ``component`` is the layer's custom name if it has one, and otherwise the engine's name.
     """
     return replace(
@@ -62,6 +64,7 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
         scenario for template in SCENARIOS if (scenario := _bind_scenario(template, design, faults))
     )
     covered_codes = {code for template in SCENARIOS for code in template.codes}
+    # A fault gets a drill of its own if it asks for one, or if it simulates a disaster that no scenario covers.
     standalone_faults = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered_codes)
     single_fault_drills = (
         _single_fault_scenario(fault) for fault in standalone_faults if is_target_possible(fault.target, design)
@@ -85,7 +88,10 @@ def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Faul
 
 
 def _resolve_fault_name(reference: str, design: Design, faults: Mapping[str, Fault]) -> str:
-    """Resolve a reference to a fault: ``sql:kill`` (kind and action), ``#A1`` (code), or a plain name."""
+    """Return the name of the fault that ``reference`` refers to, or "" if a code or a kind matches no fault.
+
+    A reference is a kind of service and an action (``sql:kill``), a disaster's code (``#A1``), or a fault's name.
+    """
     if reference.startswith("#"):
         return next((name for name, fault in faults.items() if reference[1:] in fault.codes), "")
     kind, colon, action = reference.partition(":")
@@ -103,13 +109,14 @@ def _default_component(design: Design, kind: str) -> str:
 def _find_vip_component(design: Design) -> str:
     """Return the component that moves the floating address.
 
-    Two components need an ``entry`` (the edge's listener) on their own host. One moves the address, and the other
-    orders certificates. Only the first is ``vital``, which means that customers depend on it.
+    That component is recognised by two properties. It needs the load balancer (a service of the kind ``entry``) on
+    its own host, and it is ``vital``, meaning that customers depend on it. The second property excludes the component
+    that orders certificates, which also needs the local load balancer.
     """
-    bindings = (
+    local_entry_bindings = (
         binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"
     )
-    components = (binding.client.component for binding in bindings)
+    components = (binding.client.component for binding in local_entry_bindings)
     return next((component for component in components if design.components[component].vital), "")
 
 

@@ -1,4 +1,7 @@
-"""Faults that are derived from the design alone, for every member and machine regardless of its engine."""
+"""Faults that apply to any software: killing or suspending a systemd unit, and breaking a machine or its network.
+
+A *component* is one program that Holdfast installs, such as a database. A *member* is one component on one host.
+"""
 
 from collections.abc import Callable, Iterable
 
@@ -11,8 +14,7 @@ from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
-# The default target of a member's faults, by the kind of service that the member offers. If it offers none of these,
-# the key is the kind of service that it uses on its own host. The module `targets` explains the values.
+# Maps a kind of service to the target that selects the host for its faults. The module `targets` explains the values.
 _TARGET_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
@@ -49,16 +51,16 @@ def member_fault_name(design: Design, component: str, action: str) -> str:
 def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
     """Return the long-running systemd units of a component, the main one first, with the hosts of each."""
     hosts_by_unit: dict[str, frozenset[str]] = {}
-    # Start with the member that has the most parts, so that the main unit comes first. An arbitrator, which only
-    # votes in elections, may lack that unit.
+    # Start with the member that has the most parts (files, units and so on), because that member has the main unit.
+    # A smaller member, such as an arbitrator that only votes in elections, may lack it.
     for member in sorted(design.members_of(component), key=lambda candidate: -len(design.parts[candidate])):
         for part in design.parts[member]:
-            if isinstance(part, Unit) and part.running and _has_processes(design, member, part.name):
+            if isinstance(part, Unit) and part.running and _is_long_running(design, member, part.name):
                 hosts_by_unit[part.name] = hosts_by_unit.get(part.name, frozenset()) | {member.host}
     return hosts_by_unit
 
 
-def _has_processes(design: Design, member: Member, unit: str) -> bool:
+def _is_long_running(design: Design, member: Member, unit: str) -> bool:
     path = f"/etc/systemd/system/{unit}"
     return unit.endswith(".service") and not any(
         isinstance(part, File) and part.path == path and "Type=oneshot" in part.content
@@ -72,8 +74,8 @@ def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
     The prefix is the component's name. If the component has several units, the unit's name is appended.
     """
     stem = unit.removesuffix(".service")
-    # The -site and -guard units exist only with a second site or host. They are not counted, so that adding a site
-    # or a host does not rename the existing faults.
+    # Units named *-site or *-guard appear only when the cluster gets a second site or host. They are not counted, so
+    # that adding a site or a host does not rename the existing faults.
     counted_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
     if not counted_units or counted_units == [unit] or stem == component:
         return component
@@ -81,10 +83,15 @@ def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
 
 
 def _default_target(design: Design, component: str) -> str:
+    """Return the target that selects the host for a component's faults.
+
+    The target depends on the service that the component offers, or else on a service that it uses on its own host.
+    """
     for kind, target in _TARGET_OF_KIND.items():
         if any(member.component == component for member in members_offering(design, kind)):
             return qualify_target(target, design, component)
     if design.components[component].system:
+        # A system component runs on every host. The target "other" is the host with the fewest leading roles.
         return "other"
     for binding in design.bindings:
         if binding.client.component == component and binding.need.scope == "here":
@@ -92,7 +99,8 @@ def _default_target(design: Design, component: str) -> str:
     return "app"
 
 
-# For each action on a unit: the injection, the fault's title, and its diagnosis.
+# For each action on a unit: the function that builds the injection, the fault's title, and its diagnosis (what an
+# operator should conclude). The texts are formatted twice: first with the unit, and later with the hosts.
 _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
     "kill": (
         kill_unit,

@@ -1,4 +1,7 @@
-"""Inject faults on hosts or a lab's hypervisor, collect evidence that they took effect, and undo ("heal") them."""
+"""Inject faults, collect evidence that they took effect, and undo ("heal") them.
+
+A fault is injected on a host, or on the hypervisor: the computer that runs the machines of a test cluster.
+"""
 
 import asyncio
 import time
@@ -56,7 +59,7 @@ class Injector:
             "do": "inject",
             "id": injection_id,
             "undo_after_s": undo_after_s,
-            # The undo timer is a dead man's switch. This is the source code of the program that it runs.
+            # The source code of the program that the undo timer runs. It is named for a dead man's switch.
             "switch": agent.read_helper_source("switch"),
             "inject": injection.inject,
             "heal": injection.heal,
@@ -109,12 +112,13 @@ class Injector:
                     raise InjectionError(f"{_format_machine(injection.host)}: {message}") from error
             await asyncio.sleep(RETRY_S)
         self._active.pop((injection.host, injection_id), None)
-        return bool(answer["by_switch"])
+        return bool(answer["by_switch"])  # The "switch" is the undo timer.
 
     async def heal_all(self) -> None:
-        """Undo all active injections, the hypervisor's first, because hosts may be unreachable until then.
+        """Undo all active injections.
 
-        Tries every injection, then raises InjectionError listing those that could not be undone.
+        Injections on the hypervisor are undone first, because they may make hosts unreachable. If any injection
+        cannot be undone, the others are still tried, and then InjectionError lists the failures.
         """
         errors: list[BaseException] = []
         for on_hypervisor in (True, False):

@@ -12,9 +12,10 @@ from holdfast.model.quoting import python_argv, shell_argv
 
 SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
-# The write limits of a slow disk and of a failing disk. For comparison, a lab machine writes to its disk 8 to 13
+# The write limits of a slow disk and of a failing disk. For comparison, a test machine writes to its disk 8 to 13
 # times a second at rest, and 70 to 80 times in a drill.
 HARD_DISK_WRITES_PER_S, FAILING_DISK_WRITES_PER_S = 100, 20
+_ANY_MACHINE = ""
 _BUSY_LOOP_UNIT = "holdfast-drill-cpu.service"
 _BUSY_LOOP_PROGRAM = """
 import os
@@ -36,8 +37,8 @@ with open(sys.argv[1], "wb", buffering=0) as file:
         time.sleep(0.05)
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-# A disk counts as full with up to this much free space. No database can start with so little. The limit is not zero,
-# because a service that crashes on a full disk deletes its temporary files.
+# A disk counts as full with up to this much free space, which is too little for a database to start. The limit is not
+# zero, because a service that crashes on a full disk frees some space by deleting its temporary files.
 _FULL_DISK_FREE_BYTES = START_FREE_MIB * MIB
 # This program allocates space in ever smaller steps, up to the last block available to root.
 _FILL_PROGRAM = """
@@ -61,12 +62,13 @@ nft --json list table inet "$1"
 
 def machine_faults() -> tuple[Fault, ...]:
     """Return the faults of every machine."""
-    network_faults = (*map(_packet_loss_fault, (5, 30)), *map(_delay_fault, (50, 200)), _dns_fault())
-    faults = (*_power_faults(), *_partition_faults(), *network_faults, *_resource_faults())
+    loss_faults = [_packet_loss_fault(percent) for percent in (5, 30)]
+    delay_faults = [_delay_fault(delay_ms) for delay_ms in (50, 200)]
+    faults = (*_power_faults(), *_partition_faults(), *loss_faults, *delay_faults, _dns_fault(), *_resource_faults())
     return tuple(replace(fault, codes=_CODES.get(fault.name, ())) for fault in faults)
 
 
-# The codes of the known disasters that each fault covers, alone or in a scenario. See `catalogue`.
+# The kinds of failure that each fault simulates, alone or in a scenario. The module `catalogue` explains the codes.
 _CODES = {
     "machine-power-off": ("B1", "B4", "C16", "I1"),
     "machine-freeze": ("B2",),
@@ -97,7 +99,11 @@ def _hypervisor_fault(
     promise: str = SERVICE_PROMISE,
     hold_s: float = 30.0,
 ) -> Fault:
-    """Return a fault that is injected from outside the machines, with one ``capability`` of a lab's hypervisor."""
+    """Return a fault that is injected by the hypervisor, the computer that runs the machines of a test cluster.
+
+    The hypervisor must have the given ``capability``. ``diagnosis`` is what an operator should conclude from the
+    fault, and ``hold_s`` is how long the fault lasts.
+    """
 
     def injections(targets: Targets, hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return make_injections(hypervisor, targets) if hypervisor else ()
@@ -154,13 +160,13 @@ def _partition_faults() -> tuple[Fault, ...]:
             "machine-cut-in",
             "let {hosts} send and not receive",
             "{hosts} receives no packets, but its own packets arrive",
-            lambda targets: tuple(("", host) for host in targets.hosts),
+            lambda targets: tuple((_ANY_MACHINE, host) for host in targets.hosts),
         ),
         _partition_fault(
             "machine-cut-out",
             "let {hosts} receive and not send",
             "packets from {hosts} are lost, but it still receives packets",
-            lambda targets: tuple((host, "") for host in targets.hosts),
+            lambda targets: tuple((host, _ANY_MACHINE) for host in targets.hosts),
         ),
         _partition_fault(
             "group-cut",
@@ -186,7 +192,7 @@ def _partition_fault(
     directions: Callable[[Targets], tuple[tuple[str, str], ...]],
     target: str = "leader",
 ) -> Fault:
-    """Return a fault that drops packets. ``directions`` gives (source, destination) pairs; "" means any machine."""
+    """Return a fault that drops packets. ``directions`` returns the (source, destination) pairs to block."""
     return _hypervisor_fault(
         name,
         title,
@@ -199,7 +205,7 @@ def _partition_fault(
 
 
 def _isolate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
-    return tuple(pair for host in targets.hosts for pair in ((host, ""), ("", host)))
+    return tuple(pair for host in targets.hosts for pair in ((host, _ANY_MACHINE), (_ANY_MACHINE, host)))
 
 
 def _isolate_group(targets: Targets) -> tuple[tuple[str, str], ...]:
@@ -229,7 +235,7 @@ def _delay_fault(delay_ms: int) -> Fault:
         f"the link to {{hosts}} has {delay_ms} ms more latency in each direction",
         capability="delay",
         make_injections=lambda hypervisor, targets: tuple(
-            hypervisor.delay(host, delay_ms, delay_ms // 5) for host in targets.hosts
+            hypervisor.delay(host, delay_ms, jitter_ms=delay_ms // 5) for host in targets.hosts
         ),
         promise=_SLOWDOWN_PROMISE if delay_ms < 100 else SERVICE_PROMISE,
     )
@@ -242,7 +248,8 @@ def _dns_fault() -> Fault:
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(
-            replace(drop_packets(host, "inside_dns", (), rules), evidence=(evidence,)) for host in targets.hosts
+            replace(drop_packets(host, "inside_dns", incoming=(), outgoing=rules), evidence=(evidence,))
+            for host in targets.hosts
         )
 
     promise = "nothing changes: no engine needs a name server to find its peers"
@@ -292,10 +299,8 @@ def _resource_faults() -> tuple[Fault, ...]:
 
 def _leak_memory(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, ...]:
     evidence = Evidence(("stat", "--format=%s", _LEAK_PATH), read_leak, timeout_s=15.0)
-    leaks = (
-        run_transient_unit(host, _LEAK_UNIT, (), python_argv(_LEAK_PROGRAM, _LEAK_PATH), evidence)
-        for host in targets.hosts
-    )
+    argv = python_argv(_LEAK_PROGRAM, _LEAK_PATH)
+    leaks = (run_transient_unit(host, _LEAK_UNIT, options=(), argv=argv, evidence=evidence) for host in targets.hosts)
     return (
         *map(hypervisor.limit_memory, targets.hosts),
         *(replace(injection, heal=(*injection.heal, ("rm", "--force", _LEAK_PATH))) for injection in leaks),
@@ -304,7 +309,7 @@ def _leak_memory(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, .
 
 def read_leak(output: Output) -> str:
     """Return evidence of the leak from the size of its file, which ``stat`` prints in bytes."""
-    return "" if output.exit_code else f"a leak has taken {int(output.stdout) // 2**20} MiB"
+    return "" if output.exit_code else f"a leak has taken {int(output.stdout) // MIB} MiB"
 
 
 def _slow_disk_fault(name: str, writes_per_s: int, promise: str) -> Fault:
@@ -335,14 +340,16 @@ def read_cpu_time(output: Output) -> str:
     """Return evidence of the busy loops from their processor time, which systemd prints in nanoseconds."""
     cpu_ns = output.stdout.strip()
     cpu_s = int(cpu_ns) / 1e9 if output.exit_code == 0 and cpu_ns.isdigit() else 0.0
-    # systemd reports 2^64-1 for a unit that is not running.
+    # The upper bound excludes 2^64-1 ns, which systemd reports for a unit that is not running.
     return f"the busy loops used {cpu_s:.1f} s of processor time" if 0.1 < cpu_s < 1e9 else ""
 
 
 def _fill_disk(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    inject = python_argv(_FILL_PROGRAM, _FILL_PATH)
+    fill_argv, remove_argv = python_argv(_FILL_PROGRAM, _FILL_PATH), ("rm", "--force", _FILL_PATH)
     evidence = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_free_space)
-    return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (evidence,)) for host in targets.hosts)
+    return tuple(
+        Injection(host, inject=(fill_argv,), heal=(remove_argv,), evidence=(evidence,)) for host in targets.hosts
+    )
 
 
 def read_free_space(output: Output) -> str:

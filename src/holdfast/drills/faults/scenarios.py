@@ -1,4 +1,7 @@
-"""The predefined scenarios. This module has only data; `catalogue` adapts the scenarios to each design."""
+"""The predefined drill scenarios. This module has only data; `catalogue` adapts the scenarios to each cluster.
+
+The *dcs* is the distributed configuration store, through which the database elects its leader.
+"""
 
 from holdfast.drills.scenario import (
     APPLY,
@@ -12,12 +15,13 @@ from holdfast.drills.scenario import (
 )
 
 _SERVICE_PROMISE = "clients are served within the promised time"
-# The fault starts this long after `release` or `apply` makes its first change. By then, the command is restarting
-# its first host or is between two hosts.
+# In drills that run `holdfast release` or `holdfast apply`, the fault starts this long after the command's first
+# change. By then, the command is restarting the first host's services, or is about to move on to the next host.
 _FAULT_DELAY_S = 2.0
 
-# A planned fault refers to a fault by its name (``machine-cut``), by a kind and an action (``sql:kill``), or by the
-# code of a known disaster (``#A1``; see `catalogue`). Its second argument selects the hosts to hit; see `targets`.
+# ``codes`` are the kinds of failure that a scenario simulates; see `catalogue`. The first argument of `PlannedFault`
+# is a fault's name (``machine-cut``), a kind of service and an action (``sql:kill``), or "#" and a code (``#A1``) for
+# the fault that has this code. The second argument selects the affected hosts; see `targets`.
 SCENARIOS = (
     Scenario(
         "leader-crash",

@@ -1,8 +1,11 @@
 """Find the hosts that match a fault's target, such as ``leader``.
 
-This module does no input or output. A design may have several components (layers) of one kind, such as two databases.
-The *default* component is the one named after its engine, or else the first by name. A prefix selects a different
-component, as in ``newsdb:leader``.
+A cluster may have several components (also called layers) of one kind, such as two databases. A target normally
+refers to the *default* component: the one that is named after its software, or else the first by name. A prefix
+selects a different component, as in ``newsdb:leader``.
+
+A *member* is one component on one host. The *dcs* is the distributed configuration store, through which the database
+elects its leader.
 """
 
 from collections import Counter
@@ -16,7 +19,7 @@ from holdfast.model.errors import Exit, KnownError
 from holdfast.model.member import Member
 
 # A function that picks one of several host names at random.
-Draw = Callable[[Sequence[str]], str]
+PickHost = Callable[[Sequence[str]], str]
 
 
 class TargetError(KnownError):
@@ -39,20 +42,28 @@ class _TargetContext(NamedTuple):
 
     design: Design
     status: Status
-    draw: Draw
+    pick_at_random: PickHost
     excluded_hosts: tuple[str, ...]
     component: str = ""
 
 
-def resolve_target(target: str, design: Design, status: Status, draw: Draw) -> tuple[str, ...]:
+class _RoleTarget(NamedTuple):
+    """A target that selects a host by its role in a service of the given ``kind``, such as ``sql``."""
+
+    kind: str
+    description: str
+    must_be_synchronous: bool = False
+
+
+def resolve_target(target: str, design: Design, status: Status, pick_at_random: PickHost) -> tuple[str, ...]:
     """Return the hosts that a target matches now. Raises TargetError.
 
-    ``draw`` picks one of several candidates at random. Targets joined by ``+`` are resolved from left to right, and a
-    host that an earlier target matched is not picked again.
+    ``pick_at_random`` chooses among several matching hosts. Targets joined by ``+`` are resolved from left to right,
+    and a host that an earlier target matched is not picked again.
     """
     hosts: tuple[str, ...] = ()
     for part in target.split("+"):
-        hosts += _resolve_single(part.strip(), _TargetContext(design, status, draw, excluded_hosts=hosts))
+        hosts += _resolve_single(part.strip(), _TargetContext(design, status, pick_at_random, excluded_hosts=hosts))
     return hosts
 
 
@@ -60,18 +71,18 @@ def candidate_hosts(target: str, design: Design, status: Status) -> tuple[str, .
     """Return all hosts that a target could match now, such as every replica for ``replica``. Raises TargetError."""
     candidates: list[str] = []
 
-    def draw(names: Sequence[str]) -> str:
+    def record_candidates(names: Sequence[str]) -> str:
         candidates.extend(names)
         return names[0]
 
-    return tuple(sorted({*resolve_target(target, design, status, draw), *candidates}))
+    return tuple(sorted({*resolve_target(target, design, status, record_candidates), *candidates}))
 
 
 def target_descriptions() -> dict[str, str]:
     """Return the description of every target, by its name."""
     return {
-        **{target: f"The {description}" for target, (_, description) in _LEADER_TARGETS.items()},
-        **{target: f"A {description}" for target, (_, description, _) in _FOLLOWER_TARGETS.items()},
+        **{name: f"The {target.description}" for name, target in _LEADER_TARGETS.items()},
+        **{name: f"A {target.description}" for name, target in _FOLLOWER_TARGETS.items()},
         **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _RESOLVERS.items()},
         "zone:NAME": "every host of a zone",
         "NAME, host:NAME": "that host",
@@ -98,10 +109,11 @@ def qualify_target(target: str, design: Design, component: str) -> str:
 
     The target is unchanged if ``component`` is the default database, dcs or cache.
     """
-    return "+".join(
-        f"{component}:{part}" if is_additional_layer(design, component, _KIND_BY_TARGET.get(part, "")) else part
-        for part in target.split("+")
-    )
+    parts = []
+    for part in target.split("+"):
+        needs_prefix = is_additional_layer(design, component, _KIND_BY_TARGET.get(part, ""))
+        parts.append(f"{component}:{part}" if needs_prefix else part)
+    return "+".join(parts)
 
 
 def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
@@ -109,30 +121,27 @@ def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
 
     A target without a prefix, such as ``leader``, refers to the default one. ``kinds`` limits the kinds to consider.
     """
-    return any(
-        _members(design, kind, component) and component != _members(design, kind)[0].component
-        for kind in _KINDS_WITH_LEADER
-        if not kinds or kind in kinds
-    )
+    considered_kinds = [kind for kind in _KINDS_WITH_LEADER if not kinds or kind in kinds]
+    offered_kinds = [kind for kind in considered_kinds if _members(design, kind, component)]
+    default_components = [_members(design, kind)[0].component for kind in offered_kinds]
+    return any(component != default_component for default_component in default_components)
 
 
 _KINDS_WITH_LEADER = ("sql", "dcs", "cache")
-# Targets that match a leader: the kind, and a description for messages.
 _LEADER_TARGETS = {
-    "leader": ("sql", "leader of the database"),
-    "dcs_leader": ("dcs", "leader of the dcs"),
-    "cache_primary": ("cache", "primary of the cache"),
+    "leader": _RoleTarget("sql", "leader of the database"),
+    "dcs_leader": _RoleTarget("dcs", "leader of the dcs"),
+    "cache_primary": _RoleTarget("cache", "primary of the cache"),
 }
-# Targets that match one follower: the kind, a description, and whether the follower must be synchronous.
 _FOLLOWER_TARGETS = {
-    "sync_standby": ("sql", "synchronous standby of the database", True),
-    "replica": ("sql", "replica of the database", False),
-    "dcs_follower": ("dcs", "follower of the dcs", False),
-    "cache_replica": ("cache", "replica of the cache", False),
+    "sync_standby": _RoleTarget("sql", "synchronous standby of the database", must_be_synchronous=True),
+    "replica": _RoleTarget("sql", "replica of the database"),
+    "dcs_follower": _RoleTarget("dcs", "follower of the dcs"),
+    "cache_replica": _RoleTarget("cache", "replica of the cache"),
 }
 # For each target, the kind of service that its hosts must offer.
 _KIND_BY_TARGET = {
-    **{target: kind for target, (kind, *_) in (*_LEADER_TARGETS.items(), *_FOLLOWER_TARGETS.items())},
+    **{name: target.kind for name, target in (_LEADER_TARGETS | _FOLLOWER_TARGETS).items()},
     **dict.fromkeys(("leader_side", "leader_zone"), "sql"),
     **dict.fromkeys(("minority", "majority"), "dcs"),
     "cache_shard": "cache-shard",
@@ -143,9 +152,9 @@ _KIND_BY_TARGET = {
 def _resolve_single(target: str, context: _TargetContext) -> tuple[str, ...]:
     host_names = {host.name for host in context.design.spec.hosts}
     if target in _LEADER_TARGETS:
-        return _find_leader(context, *_LEADER_TARGETS[target])
+        return _find_leader(context, _LEADER_TARGETS[target])
     if target in _FOLLOWER_TARGETS:
-        return _pick_follower(context, *_FOLLOWER_TARGETS[target])
+        return _pick_follower(context, _FOLLOWER_TARGETS[target])
     if resolver := _RESOLVERS.get(target):
         return resolver(context)
     prefix, colon, name = target.partition(":")
@@ -199,7 +208,7 @@ def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
 
 
 def _role_definitions(context: _TargetContext, kind: str) -> Leading:
-    """Return the role definitions of the engine that offers the service ``kind``."""
+    """Return the names that the software behind the service ``kind`` uses for its leader and standby roles."""
     members = _members(context.design, kind, context.component)
     return context.design.components[members[0].component].leading if members else Leading()
 
@@ -209,8 +218,8 @@ def _leader_hosts(context: _TargetContext, kind: str) -> tuple[str, ...]:
     return tuple(host for host, role in _roles(context, kind).items() if role in leader_roles)
 
 
-def _find_leader(context: _TargetContext, kind: str, description: str) -> tuple[str, ...]:
-    leaders = _leader_hosts(context, kind)
+def _find_leader(context: _TargetContext, target: _RoleTarget) -> tuple[str, ...]:
+    leaders, description = _leader_hosts(context, target.kind), target.description
     if len(leaders) > 1:
         raise TargetError(f"{' and '.join(leaders)} both claim to be the {description}: cannot choose a target")
     if not leaders:
@@ -218,17 +227,17 @@ def _find_leader(context: _TargetContext, kind: str, description: str) -> tuple[
     return leaders
 
 
-def _pick_follower(
-    context: _TargetContext, kind: str, description: str, must_be_synchronous: bool
-) -> tuple[str, ...]:
-    definitions = _role_definitions(context, kind)
-    roles = {host: role for host, role in _roles(context, kind).items() if role not in definitions.roles}
-    followers = [host for host, role in roles.items() if not must_be_synchronous or role in definitions.standby_roles]
-    return _pick_host(context, followers, f"a {description}")
+def _pick_follower(context: _TargetContext, target: _RoleTarget) -> tuple[str, ...]:
+    definitions, role_by_host = _role_definitions(context, target.kind), _roles(context, target.kind)
+    leader_roles = definitions.roles
+    followers = [host for host, role in role_by_host.items() if role not in leader_roles]
+    if target.must_be_synchronous:
+        followers = [host for host in followers if role_by_host[host] in definitions.standby_roles]
+    return _pick_host(context, followers, f"a {target.description}")
 
 
 def _resolve_leader(context: _TargetContext) -> tuple[str, ...]:
-    return _find_leader(context, *_LEADER_TARGETS["leader"])
+    return _find_leader(context, _LEADER_TARGETS["leader"])
 
 
 def _pick_host(context: _TargetContext, hosts: Iterable[str], description: str) -> tuple[str, ...]:
@@ -236,7 +245,7 @@ def _pick_host(context: _TargetContext, hosts: Iterable[str], description: str) 
     if not candidates:
         exclusion_note = f" besides {', '.join(context.excluded_hosts)}" if context.excluded_hosts else ""
         raise TargetError(f"no host is {description} now{exclusion_note}")
-    return (context.draw(candidates),)
+    return (context.pick_at_random(candidates),)
 
 
 def _resolve_cache_shard(context: _TargetContext) -> tuple[str, ...]:
@@ -283,13 +292,13 @@ def _resolve_minority(context: _TargetContext) -> tuple[str, ...]:
     If the database's leader is not on a dcs host, the leader of the dcs is included instead.
     """
     voters = sorted(member.host for member in members_offering(context.design, "dcs"))
-    size = (len(voters) - 1) // 2
-    if not size:
+    minority_size = (len(voters) - 1) // 2
+    if not minority_size:
         raise TargetError(f"the dcs has {len(voters)} members: it cannot tolerate any failure")
     leader_hosts = (*_leader_hosts(context, "sql"), *_leader_hosts(context, "dcs"))
     chosen_hosts = [host for host in leader_hosts if host in voters][:1]
-    while len(chosen_hosts) < size:
-        chosen_hosts.append(context.draw([host for host in voters if host not in chosen_hosts]))
+    while len(chosen_hosts) < minority_size:
+        chosen_hosts.append(context.pick_at_random([host for host in voters if host not in chosen_hosts]))
     return tuple(sorted(chosen_hosts))
 
 
