@@ -1,4 +1,4 @@
-"""The alarms that ``holdfast status`` would have shown an operator during a drill, with their times. Pure."""
+"""The alarms that ``holdfast status`` would have shown an operator during a drill, with their start and end times."""
 
 import re
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ class StatusSample:
 
 
 def sample_status(status: Status, at_s: float) -> StatusSample:
-    """Return the alarms of a status. An unreachable host yields one alarm, not one per member."""
+    """Return the alarms of a status. An unreachable host yields one alarm, not one for each of its services."""
     alarms = [Moment(at_s, "alarm", violation) for violation in status.violations]
     for member, reading in status.members:
         if reading.state is not State.OK:
@@ -44,6 +44,6 @@ def alarm_moments(samples: Sequence[StatusSample]) -> tuple[Moment, ...]:
         current_alarms = {(alarm.host, _NUMBER.sub("#", alarm.text)): alarm for alarm in sample.alarms}
         for key in active_alarms.keys() - current_alarms.keys():
             ended_alarms.append(replace(active_alarms.pop(key), until_s=sample.at_s))
-        # An alarm that was active already keeps its start time.
+        # The right operand wins, so an alarm that was already active keeps its start time.
         active_alarms = current_alarms | active_alarms
     return tuple(sorted((*ended_alarms, *active_alarms.values()), key=lambda moment: (moment.at_s, moment.text)))

@@ -1,4 +1,4 @@
-"""Convert between the clocks of other machines and the drill's clock. Pure."""
+"""Convert between the clocks of other machines and the drill's clock, which counts the seconds since its start."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -30,7 +30,7 @@ def make_clock_reading(sent_s: float, received_s: float, mono_s: float, wall_s: 
 
 @dataclass(frozen=True, slots=True)
 class MachineClock:
-    """The readings of a machine's clocks during a drill. Each conversion uses the nearest reading."""
+    """Converts times to and from a machine's clocks. Each conversion uses the reading that is nearest in time."""
 
     readings: tuple[ClockReading, ...]
 
@@ -66,5 +66,5 @@ def build_clock(all_readings: Iterable[ClockReading]) -> MachineClock | None:
     readings = sorted(all_readings, key=lambda reading: reading.drill_s)
     if not readings:
         return None
-    limit_s = MAX_ERROR_FACTOR * min(reading.error_s for reading in readings) + ERROR_MARGIN_S
-    return MachineClock(tuple(reading for reading in readings if reading.error_s <= limit_s))
+    max_error_s = MAX_ERROR_FACTOR * min(reading.error_s for reading in readings) + ERROR_MARGIN_S
+    return MachineClock(tuple(reading for reading in readings if reading.error_s <= max_error_s))

@@ -15,14 +15,14 @@ from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-# The machine's clocks are read several times at the start and at the end of a stream. In between they are read
-# periodically, because the helper exits if it receives no requests.
+# The machine's clocks are read CLOCK_BURST_REQUESTS times at the start and at the end of a stream. In between they
+# are read every CLOCK_INTERVAL_S, which also keeps the helper running: it exits if it receives no requests.
 CLOCK_BURST_REQUESTS = 8
 CLOCK_INTERVAL_S = 5.0
 CLOCK_TIMEOUT_S = 0.5
 # Events arrive several times a second, so a machine that is silent this long is down or frozen. The stream stays open
 # in case the machine is only frozen. Meanwhile a new connection is tried, in case the machine has rebooted.
-SILENT_S = 3.0
+MAX_SILENCE_S = 3.0
 # A machine counts as ready once all its watches (the commands that poll for roles) have answered. It also counts as
 # ready after this many polls, because a watch never answers if its service is down.
 READY_AFTER_POLLS = 12
@@ -33,8 +33,9 @@ RETRY_S = 0.5
 class StreamLog:
     """The data received from one event stream of a machine.
 
-    ``watch_events`` has the answers of the watches, the commands that poll for roles. Their timestamps are on the
-    machine's clock. ``ended_s`` is the end of the stream (drill's clock), or 0 while the stream is open.
+    - ``mac``: the machine's MAC address.
+    - ``watch_events``: the answers of the commands that poll for roles, with times on the machine's clock.
+    - ``ended_s``: when the stream ended, on the drill's clock; 0 while the stream is open.
     """
 
     mac: str = ""
@@ -98,7 +99,7 @@ class HostMonitor:
         while not self._stopping.is_set():
             wire = wire or await self._try_connect()
             if wire is None:
-                await self._pause(RETRY_S)
+                await self._sleep_unless_stopping(RETRY_S)
                 continue
             self.wire = wire
             wire = await self._supervise_stream(wire)
@@ -108,7 +109,7 @@ class HostMonitor:
         self._stopping.set()
         begun_s = self._drill_clock()
         while self.logs and not self.logs[-1].ended_s and self._drill_clock() - begun_s < timeout_s:
-            if self.silent_s > SILENT_S:
+            if self.silent_s > MAX_SILENCE_S:
                 return
             await asyncio.sleep(0.02)
 
@@ -130,7 +131,7 @@ class HostMonitor:
         stream = asyncio.create_task(self._read_stream(wire))
         try:
             while True:
-                await asyncio.wait({stream}, timeout=SILENT_S)
+                await asyncio.wait({stream}, timeout=MAX_SILENCE_S)
                 if stream.done():
                     return None
                 if new_wire := await self._reconnect_if_silent(stream):
@@ -140,17 +141,17 @@ class HostMonitor:
 
     async def _reconnect_if_silent(self, stream: "asyncio.Task[None]") -> Wire | None:
         """Return a new connection if the machine accepts one while the old stream stays silent."""
-        if self.silent_s < SILENT_S or self._stopping.is_set():
+        if self.silent_s < MAX_SILENCE_S or self._stopping.is_set():
             return None
         connect_task = asyncio.create_task(self._try_connect())
         while not connect_task.done():
             await asyncio.wait({connect_task, stream}, timeout=0.2, return_when=asyncio.FIRST_COMPLETED)
-            if self.silent_s < SILENT_S or self._stopping.is_set():
+            if self.silent_s < MAX_SILENCE_S or self._stopping.is_set():
                 connect_task.cancel()
                 break
         with suppress(asyncio.CancelledError):
             new_wire = await connect_task
-            if new_wire is not None and self.silent_s < SILENT_S:
+            if new_wire is not None and self.silent_s < MAX_SILENCE_S:
                 await close_wire(new_wire)
                 return None
             return new_wire
@@ -180,16 +181,15 @@ class HostMonitor:
             self.error = ""
             self._stream_ready.set()
         elif kind == "clock" and event["n"] in self._clock_request_times:
-            log.clock_readings.append(
-                make_clock_reading(self._clock_request_times.pop(event["n"]), now_s, event["mono_s"], event["wall_s"])
-            )
+            # "n" is the number of the request that this event answers.
+            sent_s = self._clock_request_times.pop(event["n"])
+            log.clock_readings.append(make_clock_reading(sent_s, now_s, event["mono_s"], event["wall_s"]))
             self._clock_answered.set()
         elif kind == "seen":
+            # The event has the results of one poll of the roles.
             log.watch_events.append(event)
-            if (
-                len(event["answers"]) == len(self._watch_request["watches"])
-                or len(log.watch_events) > READY_AFTER_POLLS
-            ):
+            have_all_answered = len(event["answers"]) == len(self._watch_request["watches"])
+            if have_all_answered or len(log.watch_events) > READY_AFTER_POLLS:
                 self.ready.set()
         elif kind == "answer":
             # This is the helper's last event, so the stream counts as ended. The helper's process may still be
@@ -215,9 +215,9 @@ class HostMonitor:
             if is_stopping:
                 self._input_lines.put_nowait(None)
                 return
-            await self._pause(CLOCK_INTERVAL_S)
+            await self._sleep_unless_stopping(CLOCK_INTERVAL_S)
 
-    async def _pause(self, seconds: float) -> None:
+    async def _sleep_unless_stopping(self, seconds: float) -> None:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._stopping.wait(), seconds)
 
@@ -228,7 +228,7 @@ async def _iter_lines(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[byt
 
 
 async def _drop_stream(wire: Wire, stream: "asyncio.Task[None]") -> None:
-    """Cancel a stream. Its connection is closed first, or the cancellation could wait for a machine that is down."""
+    """Close a stream's connection, then cancel the stream. Cancelling first could hang if the machine is down."""
     if not stream.done():
         await close_wire(wire)
         stream.cancel()

@@ -1,4 +1,4 @@
-"""Exclusive roles: which host held a role during which period, and when two hosts held it at once. Pure.
+"""Exclusive roles: which host held a role during which period, and when two hosts held it at once.
 
 A role counts as held only between two samples that both show it, so every reported overlap is real. An overlap
 shorter than the polling interval may be missed.
@@ -22,9 +22,9 @@ class Role:
     """A role that at most one host may hold.
 
     - ``activity``: what the holder does, such as "leads the database".
-    - ``self_reported``: true if each member reports only its own role, so that all members' samples are compared.
-      False if each observer sees all holders. Observers are then evaluated separately, because each side of a network
-      partition may have its own holder.
+    - ``self_reported``: true if each observer (a host that is polled) reports only whether it holds the role itself.
+      The samples of different observers are then compared. False if each observer reports all holders that it sees.
+      Each observer is then evaluated separately, because each side of a network partition may have its own holder.
     - ``observers``: the hosts that must answer before the role is known to be vacant.
     - ``grace_s``: how long two holders are tolerated, because an isolated holder needs time to notice a takeover.
     """
@@ -40,8 +40,8 @@ class Role:
 class Sample:
     """The holders of a role as ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock).
 
-    ``tenure`` distinguishes one host's successive turns in the role. For a database, it is the timeline. Reports show
-    the tenure after the holder's name, and a new tenure starts a new `RolePeriod`.
+    ``tenure`` is a label that changes when a host loses the role and gains it again, such as a database's timeline
+    number. Reports show the tenure after the holder's name, and a new tenure starts a new `RolePeriod`.
     """
 
     role: str
@@ -98,6 +98,7 @@ def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
             period = RolePeriod(
                 sample.role, sample.observer, host, sample.answered_s, sample.answered_s, sample.tenure
             )
+            # The role was certainly held only from the first answer to the latest question.
             if is_continuous and (earlier := open_periods.pop((host, sample.tenure), None)):
                 period = replace(earlier, to_s=max(sample.asked_s, earlier.from_s))
             current_periods[host, sample.tenure] = period
@@ -140,7 +141,7 @@ def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
 def find_violations(
     roles: Sequence[Role], samples: Iterable[Sample], clock_errors_s: Mapping[str, float], poll_interval_s: float
 ) -> tuple[Moment, ...]:
-    """Return a moment for each period in which a role had two holders.
+    """Return a `Moment` (an event in the drill's report) for each period in which a role had two holders.
 
     The moment has the kind ``violation``, or the kind ``role`` if the overlap stayed within ``Role.grace_s``.
     ``clock_errors_s`` has the clock error of each observer.
@@ -202,18 +203,22 @@ def _merge_by_host(periods: Iterable[RolePeriod]) -> list[RolePeriod]:
 
 
 def _holder_moment(role: Role, period: RolePeriod, end_s: float) -> Moment:
-    until_s = None if period.to_s >= end_s - MAX_SAMPLE_GAP_S else period.to_s
+    lasts_to_end = period.to_s >= end_s - MAX_SAMPLE_GAP_S
+    until_s = None if lasts_to_end else period.to_s
     text = f"{period.host} {role.activity}"
     return Moment(period.from_s, "role", _with_tenure(text, period.tenure), period.host, until_s)
 
 
 def _find_vacancies(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
+    """Return the start and the end of each period in which no host was seen to hold the role."""
     vacancies, covered_until_s = [], begin_s
     for current in sorted(periods, key=lambda period: period.from_s):
         if current.from_s - covered_until_s > MIN_VACANCY_S:
             vacancies.append((covered_until_s, current.from_s))
         covered_until_s = max(covered_until_s, current.to_s)
-    return [*vacancies, (covered_until_s, end_s)] if end_s - covered_until_s > MAX_SAMPLE_GAP_S else vacancies
+    if end_s - covered_until_s > MAX_SAMPLE_GAP_S:
+        vacancies.append((covered_until_s, end_s))
+    return vacancies
 
 
 def _was_silent(observer: str, samples: Iterable[Sample], vacancy: tuple[float, float]) -> bool:

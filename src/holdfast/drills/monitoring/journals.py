@@ -21,7 +21,8 @@ from holdfast.wire.base import Wire
 
 FIELDS = "MESSAGE,_SYSTEMD_UNIT,UNIT,SYSLOG_IDENTIFIER"
 TIMEOUT_S = 30.0
-# The phases of a failover, each with the phases that precede it.
+# The phases of a failover, each with the phases that must precede it. The failure is detected, a successor is
+# elected, the successor is promoted to accept writes, and clients are routed to it.
 PHASES = {"detect": (), "elect": ("detect",), "promote": ("detect", "elect"), "route": ("detect",)}
 # Secrets are masked line by line, because a private key has many lines. Lines shorter than this are not masked:
 # they would also match ordinary text.
@@ -40,7 +41,10 @@ class JournalEntry:
 
 
 def journal_units(design: Design, member: Member) -> tuple[str, ...]:
-    """Return the units that make up a member's journal: its own, and those of its probes and milestones."""
+    """Return the systemd units whose journals are read for a member (one component on one host).
+
+    These are the member's own units, and the units that its health probes and its milestones refer to.
+    """
     declared_units = [part.name for part in design.parts[member] if isinstance(part, Unit)]
     probed_units = [unit for probe in probes_of(design, member) for unit in probe.units]
     milestone_units = [milestone.unit for milestone in component_milestones(design, member.component)]
@@ -48,16 +52,18 @@ def journal_units(design: Design, member: Member) -> tuple[str, ...]:
 
 
 def component_milestones(design: Design, component: str) -> tuple[Milestone, ...]:
-    """Return a component's milestones.
+    """Return a component's milestones, each with the actual name of its systemd unit.
 
-    A milestone's unit may be a pattern, or "" for any unit. It stands for the first running unit that matches.
+    A component may declare the unit as a glob pattern, or as "" for any unit. The first running unit that matches is
+    used.
     """
     parts = (part for member in design.members_of(component) for part in design.parts[member])
     units = [part.name for part in parts if isinstance(part, Unit) and part.running]
-    return tuple(
-        replace(milestone, unit=next(iter(fnmatch.filter(units, milestone.unit or "*")), milestone.unit))
-        for milestone in design.components[component].drills.milestones
-    )
+    milestones = []
+    for milestone in design.components[component].drills.milestones:
+        matching_units = fnmatch.filter(units, milestone.unit or "*")
+        milestones.append(replace(milestone, unit=matching_units[0]) if matching_units else milestone)
+    return tuple(milestones)
 
 
 async def read_journal(
@@ -80,7 +86,7 @@ def parse_entries(text: str, host: str, clock: MachineClock) -> tuple[JournalEnt
             wall_s = int(fields["__REALTIME_TIMESTAMP"]) / 1e6
         except (ValueError, KeyError, TypeError):
             continue
-        # systemd logs its messages about a unit as process 1, and names the unit in UNIT.
+        # UNIT is set in systemd's own messages about a unit, and _SYSTEMD_UNIT in messages from the unit's processes.
         unit = fields.get("UNIT") or fields.get("_SYSTEMD_UNIT") or ""
         message = _decode_message(fields.get("MESSAGE"))
         entries.append(JournalEntry(clock.from_wall(wall_s), wall_s, host, str(unit), message))
@@ -121,8 +127,8 @@ def milestone_moments(matches: Iterable[tuple[Milestone, JournalEntry]]) -> tupl
 def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
     """Return the seconds from the fault to each phase of the failover.
 
-    Each phase is dated by its first milestone after the preceding phases. A router may find the new leader
-    before that leader accepts writes. In that case, ``route`` gets the time of ``promote``.
+    The time of a phase is that of its first milestone after the preceding phases. A proxy may route clients to the
+    new leader before that leader accepts writes. In that case, ``route`` gets the time of ``promote``.
     """
     milestone_times = sorted((entry.at_s, milestone.phase) for milestone, entry in matches)
     phase_times_s: dict[str, float] = {}
@@ -139,6 +145,7 @@ def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     """Return the milestones of the first database, and of the components that route clients to it."""
     database = design.member_name_for("database")
     database_milestones = component_milestones(design, database) if database else ()
+    # A component without a kind is a helper program, such as the proxy that routes clients to the database.
     helper_components = [name for name, component in design.components.items() if not component.kind]
     helper_milestones = (milestone for name in helper_components for milestone in component_milestones(design, name))
     return (*database_milestones, *(milestone for milestone in helper_milestones if milestone.phase == "route"))
@@ -153,13 +160,14 @@ def format_journal(journal: Iterable[JournalEntry], units: Sequence[str]) -> str
 
 
 def _format_utc(wall_s: float) -> str:
-    return datetime.fromtimestamp(wall_s, UTC).strftime("%H:%M:%S.%f")[:-3]
+    return datetime.fromtimestamp(wall_s, UTC).time().isoformat(timespec="milliseconds")
 
 
 def mask_secrets(text: str, secret_names: Mapping[str, str]) -> str:
     """Replace each secret value in ``text`` with its placeholder. ``secret_names`` maps values to names."""
-    for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
+    # Longer secrets are replaced first, because they may contain shorter ones.
+    for secret in sorted(secret_names, key=len, reverse=True):
         for line in secret.splitlines():
             if len(line) >= MIN_SECRET_LINE_LENGTH:
-                text = text.replace(line, value_mark(name))
+                text = text.replace(line, value_mark(secret_names[secret]))
     return text

@@ -1,4 +1,8 @@
-"""Monitor the roles, health and journals of all machines during a drill."""
+"""Monitor the roles, health and journals of all machines during a drill.
+
+A *member* is one service on one host. A *watch* is a command that repeatedly asks a member for its role, such as
+database leader. A *milestone* is a journal message that marks a phase of a failover.
+"""
 
 import asyncio
 import time
@@ -12,7 +16,7 @@ from holdfast.design.cluster_status import Status, derive_status, unreachable_re
 from holdfast.design.design import Design
 from holdfast.drills.monitoring import journals
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
-from holdfast.drills.monitoring.host_monitor import SILENT_S, HostMonitor, StreamLog
+from holdfast.drills.monitoring.host_monitor import MAX_SILENCE_S, HostMonitor, StreamLog
 from holdfast.drills.monitoring.invariants import Role, Sample, find_violations, role_moments
 from holdfast.drills.monitoring.journals import JournalEntry
 from holdfast.drills.monitoring.samples import ADDRESS_ROLE, extract_samples, max_clock_error_s
@@ -27,20 +31,19 @@ from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Connect, probes_to_run, readings_of
 from holdfast.wire.base import WireError
 
-# How often roles are polled.
-PERIOD_S = 0.25
-# How often health is probed. One round costs a machine about 0.2 s of processor time, at the lowest priority.
-STATUS_PERIOD_S = 3.0
-# How long to suspend health probes around a fault. They would slow the failover, and are not needed then: the polled
-# roles and the journals show which host takes over and when.
+ROLE_POLL_INTERVAL_S = 0.25
+# One round of health probes costs a machine about 0.2 s of processor time, at the lowest priority.
+HEALTH_PROBE_INTERVAL_S = 3.0
+# How long to suspend the health probes when a fault is injected, because they would slow the failover. The polled
+# roles and the journals still show which host takes over and when.
 PAUSE_S = 4.0
 # How long to wait for a machine's first answers.
 READY_TIMEOUT_S = 20.0
 # The time limit for one round of probes. The slowest probe may take 3 s, and longer on an overloaded machine.
 ROUND_TIMEOUT_S = 8.0
-# How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
-# notice its isolation. The limit applies only with three or more edge hosts. With two, neither host can tell which
-# one is isolated.
+# How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts (the load
+# balancers) needs time to notice its isolation. With only two edge hosts there is no limit, because neither host can
+# tell which one is isolated.
 ISOLATION_GRACE_S = 4.0
 # The name of the hypervisor in reports.
 HYPERVISOR_LABEL = "this computer"
@@ -83,8 +86,8 @@ class Monitor:
         secret_names: Mapping[str, str] | None = None,
         hypervisor: bool = False,
         clock: Callable[[], float] = time.monotonic,
-        period_s: float = PERIOD_S,
-        status_period_s: float = STATUS_PERIOD_S,
+        period_s: float = ROLE_POLL_INTERVAL_S,
+        status_period_s: float = HEALTH_PROBE_INTERVAL_S,
     ) -> None:
         self._design = design
         self._secret_names = secret_names or {}
@@ -100,7 +103,9 @@ class Monitor:
         self._tasks: list[asyncio.Task[None]] = []
         self.status: Status | None = None
         self._watches = {host.name: _watches_on(design, host.name) for host in design.spec.hosts}
-        machine_names = [*self._watches, *([HYPERVISOR] if hypervisor else [])]
+        machine_names = [host.name for host in design.spec.hosts]
+        if hypervisor:
+            machine_names.append(HYPERVISOR)
         self._host_monitors = {
             machine_name: HostMonitor(
                 machine_name, connect, self._watch_request(machine_name), clock, self._handle_event
@@ -178,8 +183,8 @@ class Monitor:
         return {
             "period_s": self._poll_interval_s,
             "address": site_spec.edge.vip or "",
-            # If a provider routes the address, its holders are not looked up with ARP. The provider's router may
-            # answer ARP for the address, and would count as a second holder.
+            # If the hosting provider routes the floating address, its holders are not looked up with ARP. The
+            # provider's router may answer ARP for the address, and would count as a second holder.
             "routed": spec.edge.moved_by_provider,
             "watches": [
                 {"key": key, "argv": list(watch.argv), "question": watch.question} for key, watch in watches.items()
@@ -188,6 +193,7 @@ class Monitor:
         }
 
     def _handle_event(self, host: str, event: Data) -> None:
+        # "n" is the number of the round that requested the probes. Late answers to earlier rounds are ignored.
         if event["event"] == "probed" and int(event["n"]) == self._round_number:
             self._readings[host] = readings_of(self._design, self._design.members_on(host), event["outputs"])
 
@@ -225,11 +231,11 @@ class Monitor:
         self._status_samples.append(sample_status(self.status, self._clock()))
 
     def _is_pending(self, host: str) -> bool:
-        return host not in self._readings and self._host_monitors[host].silent_s < SILENT_S
+        """Return whether a host has not answered the current round of probes, but still sends other events."""
+        return host not in self._readings and self._host_monitors[host].silent_s < MAX_SILENCE_S
 
     def _missing_readings(self, host: str) -> Mapping[Member, Reading]:
         if self._is_pending(host):
-            # The host still sends events, so it is not down.
             timed_out = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
             return dict.fromkeys(self._design.members_on(host), timed_out)
         return unreachable_readings(self._design.members_on(host), self._host_monitors[host].error or "no answer")
@@ -242,7 +248,7 @@ class Monitor:
     async def _read_journal(self, host: str) -> tuple[JournalEntry, ...] | None:
         host_monitor, design = self._host_monitors[host], self._design
         clock = host_monitor.logs[-1].clock if host_monitor.logs else None
-        if host_monitor.wire is None or clock is None or host_monitor.silent_s > SILENT_S:
+        if host_monitor.wire is None or clock is None or host_monitor.silent_s > MAX_SILENCE_S:
             return None
         units = {unit for member in design.members_on(host) for unit in journals.journal_units(design, member)}
         with suppress(WireError, TimeoutError):
@@ -251,6 +257,7 @@ class Monitor:
         return None
 
     def _stream_logs(self) -> dict[str, list[StreamLog]]:
+        # The hypervisor's machine name is "".
         return {
             machine_name or HYPERVISOR_LABEL: host_monitor.logs
             for machine_name, host_monitor in self._host_monitors.items()
@@ -298,15 +305,15 @@ def address_roles(spec: Spec) -> tuple[Role, ...]:
         return ()
     activity = f"holds the {ADDRESS_ROLE}"
     if spec.edge.moved_by_provider:
-        # Each host reports only on itself. With two sites these reports are not compared, because each site has its
-        # own holder. Two holders are never a violation, because the provider routes the address to only one host.
+        # The hosting provider routes the address to only one host, so two holders are never a violation. Each host
+        # reports only on itself. With two sites, these reports are not compared, because each site has a holder.
         return (Role(ADDRESS_ROLE, activity, self_reported=not spec.sites, grace_s=inf),)
     grace_s = ISOLATION_GRACE_S if min(edge_host_counts) > 2 else inf
     return (Role(ADDRESS_ROLE, activity, self_reported=False, grace_s=grace_s),)
 
 
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:
-    """Return the watches (the commands that poll for roles) of a host's members, keyed by ``MEMBER/ROLE``."""
+    """Return the watches of a host's members, keyed by ``MEMBER/ROLE``."""
     return {
         f"{member.name}/{watch.role}": _scope_to_site(watch, design.contexts[member])
         for member in design.members_on(host)

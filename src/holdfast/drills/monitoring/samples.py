@@ -1,4 +1,4 @@
-"""Convert the event streams of hosts to samples on the drill's clock. Pure."""
+"""Convert the events that hosts report during a drill to samples: who held which role, and when."""
 
 from collections.abc import Iterable, Mapping
 
@@ -15,7 +15,8 @@ def extract_samples(
 ) -> tuple[Sample, ...]:
     """Return the answers in a machine's stream as samples, or no samples if its clocks were never read.
 
-    ``watches`` maps the key of each answer to its watch (a command that polls for a role).
+    A watch is a command that repeatedly asks a service for its role. ``watches`` has the watch for the key of each
+    answer. The samples' times are on the drill's clock.
     """
     clock = log.clock
     if clock is None:
@@ -34,13 +35,16 @@ def extract_samples(
             if role_state := watch.read(text):
                 holders: tuple[str, ...] = (machine,) if role_state.has_role else ()
                 samples.append(make_sample(watch.role, holders, asked_s, answered_s, role_state.tenure))
+        # A machine reports either the MAC addresses that answered ARP for the floating address ("arp"), or whether it
+        # has that address itself ("holds").
         if event["arp"]:
             asked_s, answered_s, macs = event["arp"]
             holders = tuple(machines_by_mac.get(mac, mac) for mac in macs)
             samples.append(make_sample(ADDRESS_ROLE, holders, asked_s, answered_s))
         elif event["holds"]:
             asked_s, answered_s, is_holder = event["holds"]
-            samples.append(make_sample(ADDRESS_ROLE, (machine,) if is_holder else (), asked_s, answered_s))
+            holders = (machine,) if is_holder else ()
+            samples.append(make_sample(ADDRESS_ROLE, holders, asked_s, answered_s))
     return tuple(samples)
 
 
