@@ -9,12 +9,12 @@ from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
 CLOSE_TIMEOUT_S = 2.0
-# A broken connection cannot close cleanly, and waiting longer would delay reconnecting.
+# How long to wait for a broken connection to close. It cannot close cleanly, and a longer wait delays reconnecting.
 DISCARD_TIMEOUT_S = 0.5
 
 
 class HostConnections:
-    """Keeps one shared connection to each host. ``connect`` opens a connection."""
+    """Keeps one shared connection (a `Wire`) to each host. ``connect`` opens a connection."""
 
     def __init__(self, connect: Connect) -> None:
         self._connect = connect

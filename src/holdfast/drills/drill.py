@@ -1,6 +1,7 @@
 """Run one drill: start clients on a healthy cluster, inject the faults, recover, and read the data back.
 
 To *heal* a fault is to undo it. *Maintenance* is an operation, such as a switchover, that runs during the drill.
+*Evidence* is the output of a command which shows that a fault took effect, such as a count of dropped packets.
 """
 
 import asyncio
@@ -27,15 +28,14 @@ from holdfast.runner.errors import RunError
 
 # The types of request (`Request.path`) by which a drill measures an outage. Writes in WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
-# The longest normal pause between two successful requests. Before the first fault, it is also the
-# longest latency at which a client counts as served in time.
+# The longest normal pause between two successful requests. During the warm-up, it is also the latency limit.
 PAUSE_MAX_S = 1.0
 # How long the clients run before the first fault, and after the cluster has recovered.
 WARMUP_S, COOLDOWN_S = 6.0, 4.0
 # How long a cluster may take to become ready for a drill.
 READY_TIMEOUT_S = 120.0
-# The delay between injecting a fault and collecting its evidence.
-EVIDENCE_DELAY_S = 2.0
+# The delay between injecting a fault and collecting its evidence, and the minimum time to wait for that evidence.
+EVIDENCE_DELAY_S, EVIDENCE_WAIT_S = 2.0, 3.0
 # A timer on the machine undoes a fault this long after its planned end, in case the drill was killed.
 UNDO_TIMER_MARGIN_S = 60.0
 # How long interrupted maintenance may take to end before it is undone.
@@ -72,19 +72,19 @@ class _Drill:
     def __init__(self, environment: Environment, scenario: Scenario, seed: int, shop_only: bool) -> None:
         self._begun_s = time.monotonic()
         self.environment, self.scenario, self.seed = environment, scenario, seed
-        self.say, design, connect = environment.say, environment.design, environment.connect
-        self.shop_only, self.site = shop_only, ""
+        self.say, self.shop_only = environment.say, shop_only
+        self.site = ""  # The site that takes writes, if the cluster has two sites.
         self.monitor = Monitor(
-            design,
-            connect,
+            environment.design,
+            environment.connect,
             secret_names=environment.secret_names,
             hypervisor=bool(environment.hypervisor),
             clock=self.clock,
         )
-        self.injector = Injector(connect, clock=self.clock)
+        self.injector = Injector(environment.connect, clock=self.clock)
         operation = environment.maintenance.get(scenario.maintenance)
         self.maintenance = MaintenanceRun(scenario.maintenance, operation, self.monitor.extend_pause)
-        self.choose = random.Random(seed).choice  # noqa: S311
+        self.pick_at_random = random.Random(seed).choice  # noqa: S311
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
         self.fault_s = self.healed_s = 0.0
@@ -99,7 +99,7 @@ class _Drill:
 
     @cached_property
     def loads(self) -> Loads:
-        """The clients. Created lazily, because they depend on which site is in charge."""
+        """The clients. Created lazily, because they depend on which site takes writes."""
         environment, scenario = self.environment, self.scenario
         design = environment.design if scenario.uses_both_sites else environment.design.at(self.site)
         return Loads(
@@ -118,7 +118,7 @@ class _Drill:
     def _is_healthy(self, status: Status, since_s: float) -> bool:
         """Return whether the cluster is healthy enough. ``since_s`` is the time at which the wait began.
 
-        After a while, only the members that customers need must be healthy, unless the drill uses both sites.
+        After a long wait, only the services that customers need must be healthy, unless the drill uses both sites.
         """
         if self.scenario.uses_both_sites:
             return status.health == HEALTHY
@@ -133,9 +133,9 @@ class _Drill:
         except LoadError as error:
             raise DrillError(f"the clients could not start: {error}") from error
         await self._show_progress(WARMUP_S, "warming up")
-        await self._wait_served()
+        await self._wait_until_keeping_up()
         await self.monitor.pause()
-        # Check again: fault targets are chosen from the latest status, whose probes may have timed out under load.
+        # Check the health again. Fault targets are chosen from the latest status, and its probes may have timed out.
         await self._wait_healthy()
         self.monitor.extend_pause()
 
@@ -149,7 +149,7 @@ class _Drill:
             await asyncio.sleep(POLL_S)
         self.site = status.term.site if status.term else ""
 
-    async def _wait_served(self) -> None:
+    async def _wait_until_keeping_up(self) -> None:
         """Wait until clients are served in time, so that gaps caused by overload are not blamed on the fault."""
         begun_s, window_s = self.clock(), WARMUP_S / 2
         while slow_request_types := [
@@ -168,7 +168,7 @@ class _Drill:
         """Start the maintenance and inject each fault at its time; return when all are undone. Raises DrillError."""
         self.fault_s = self.clock()
         outage_watcher = asyncio.create_task(self._stop_on_outage())
-        # A failover to the other site is started later, as the response to the fault.
+        # If the maintenance is a failover to the other site, `_run_fault` starts it after the fault.
         tasks = [] if self.scenario.loses_site else [self.maintenance.start()]
         for number, planned_fault in enumerate(self.scenario.faults):
             tasks.append(asyncio.create_task(self._inject_planned(number, planned_fault, self.monitor.status)))
@@ -192,6 +192,7 @@ class _Drill:
         await self._sleep_until(begun_s + planned_fault.at_s)
         if not self.stop_event.is_set():
             if planned_fault.at_s > 0 and not self.scenario.keeps_targets:
+                # Roles may have moved since the start, so the target is resolved from the current status.
                 status = self.monitor.status
             self.faults.append(await self._run_fault(number, planned_fault, status))
 
@@ -205,8 +206,8 @@ class _Drill:
         if not injections:
             raise DrillError(f"{fault.name} is not applicable to {host_list}")
         self.diagnoses.append(fault.diagnosis.format(hosts=host_list))
-        # An instantaneous fault, such as a kill, has no hold time.
         hold_s = fault.hold_s if planned_fault.hold_s is None else planned_fault.hold_s
+        # ``hold_s`` is how long the fault lasts. It is 0 for an instantaneous fault, such as a kill.
         hold_s = 0.0 if all(injection.is_one_off for injection in injections) else hold_s
         title, requested_s = fault.title.format(hosts=host_list), self.clock()
         self.say(f"{requested_s:6.1f} s  {title}")
@@ -216,14 +217,14 @@ class _Drill:
         undo_after_s = hold_s + UNDO_TIMER_MARGIN_S
         if self.scenario.loses_site:
             undo_after_s += self.environment.max_outage_s
-        took_s = await asyncio.gather(
+        injection_durations_s = await asyncio.gather(
             *(self.injector.inject(injection, id, undo_after_s) for id, injection in injections_by_id.items())
         )
         to_s = self.clock()
-        # On a busy computer, arming the undo timer takes seconds, and the fault only starts after that.
-        from_s = max(requested_s, to_s - max(took_s))
-        held_from_s = await self._fail_over_site() if self.scenario.loses_site else from_s
-        evidence = await self._collect_evidence(injections, held_from_s, hold_s)
+        # The fault may have started seconds after ``requested_s``, because the undo timer is started first.
+        from_s = max(requested_s, to_s - max(injection_durations_s))
+        hold_start_s = await self._fail_over_site() if self.scenario.loses_site else from_s
+        evidence = await self._collect_evidence(injections, hold_start_s, hold_s)
         undone_by_timer = await asyncio.gather(
             *(self.injector.heal(injection, id) for id, injection in injections_by_id.items())
         )
@@ -239,7 +240,7 @@ class _Drill:
             assert status is not None
             site_status = derive_status(site_design, dict(status.members))
             try:
-                return resolve_target(target, site_design, site_status, self.choose)
+                return resolve_target(target, site_design, site_status, self.pick_at_random)
             except TargetError:
                 has_probe_timed_out = any(reading.timed_out for _, reading in status.members)
                 if not has_probe_timed_out or self.clock() - begun_s > READY_TIMEOUT_S:
@@ -259,15 +260,15 @@ class _Drill:
     ) -> tuple[str, ...]:
         """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
         # Wait first, so that the evidence commands take no processor time from the election of a new leader.
-        await self._sleep_until(from_s + (min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S))
-        until_s = from_s + max(hold_s, EVIDENCE_DELAY_S + 3.0)
+        delay_s = min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S
+        await self._sleep_until(from_s + delay_s)
+        until_s = from_s + max(hold_s, EVIDENCE_DELAY_S + EVIDENCE_WAIT_S)
         evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop_event)
         if hold_s:
             await self._sleep_until(from_s + hold_s)
             # Collect the evidence again at the end, when counters (of dropped packets, for example) are highest.
-            evidence = (
-                await self.injector.wait_for_evidence(injections, until_s=0.0, stop=self.stop_event) or evidence
-            )
+            final_evidence = await self.injector.wait_for_evidence(injections, until_s=0.0, stop=self.stop_event)
+            evidence = final_evidence or evidence
         return evidence
 
     async def _sleep_until(self, moment_s: float) -> None:
@@ -283,7 +284,8 @@ class _Drill:
             # Writes to the cache count only if there are no others: a working cache is no use if orders fail.
             writes = self._histories(*WRITE_PATHS) or self._histories(*CACHE_PATHS)
             histories = writes or self._histories(*READ_PATHS)
-            if histories and self.clock() - max([begun_s, *map(_last_success_s, histories.values())]) > timeout_s:
+            last_success_s = max([begun_s, *map(_last_success_s, histories.values())])
+            if histories and self.clock() - last_success_s > timeout_s:
                 event = "write was acknowledged" if writes else "page could be read"
                 self.stop_reason = f"stopped: no {event} for {timeout_s:g} s"
                 self.say(self.stop_reason)
@@ -313,9 +315,10 @@ class _Drill:
 
     def _is_steady(self) -> bool:
         """Return whether reads and writes have succeeded for the last 2 s, with no pause above `PAUSE_MAX_S`."""
-        reads, writes = self._histories(*READ_PATHS), self._histories("sql write") or self._histories("write order")
+        reads = self._histories(*READ_PATHS)
+        writes = self._histories("sql write") or self._histories("write order")
         return all(
-            is_steady(success_times(history, kind), self.clock(), 2.0, PAUSE_MAX_S)
+            is_steady(success_times(history, kind), self.clock(), window_s=2.0, max_gap_s=PAUSE_MAX_S)
             for kind, histories in ((RequestKind.READ, reads), (RequestKind.WRITE, writes))
             for history in histories.values()
         )
@@ -377,13 +380,13 @@ class _Drill:
         """Wait for ``duration_s`` while showing ``activity`` and the clients' progress in the status line."""
         begun_s = self.clock()
         while (remaining_s := begun_s + duration_s - self.clock()) > 0:
-            now_s, gaps = self.clock(), ""
+            now_s, gaps_text = self.clock(), ""
             for request_type, history in self._histories(*WRITE_PATHS, *READ_PATHS).items():
                 gap_s = now_s - max(_last_success_s(history), self.loads.begun_s)
                 if gap_s > PAUSE_MAX_S:
-                    gaps += f"; no {request_type} for {gap_s:.0f} s"
+                    gaps_text += f"; no {request_type} for {gap_s:.0f} s"
             request_count = sum(map(len, self.loads.histories.values()))
-            self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{gaps})")
+            self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{gaps_text})")
             await asyncio.sleep(min(POLL_S, remaining_s))
 
 

@@ -17,7 +17,7 @@ class Environment:
 
     - ``faults``: the faults that can be injected, by name.
     - ``connect``: opens a connection to a host.
-    - ``hypervisor``: None unless Holdfast controls the machines, as it does in a lab.
+    - ``hypervisor``: None unless Holdfast controls the machines, as it does in a lab (a local test cluster).
     - ``secrets``: the vault's secrets, by name.
     - ``secret_names``: maps each secret's value to the name that replaces it in saved logs.
     - ``ca``: the CA's certificate file.
@@ -46,8 +46,8 @@ def find_obstacle(scenario: Scenario, environment: Environment) -> str:
         fault = environment.faults[planned_fault.fault]
         if fault.needs and environment.hypervisor is None:
             return f"{fault.name} needs control of the hypervisor ({', '.join(fault.needs)}): only a lab has it"
-        for need in fault.needs:
-            if environment.hypervisor and (reason := environment.hypervisor.unavailable_reason(need)):
+        for capability in fault.needs:
+            if environment.hypervisor and (reason := environment.hypervisor.unavailable_reason(capability)):
                 return reason
     if scenario.maintenance and scenario.maintenance not in environment.maintenance:
         return f"this environment cannot run a {scenario.maintenance} during a drill"

@@ -35,7 +35,8 @@ class Request:
     - ``host``: the host that answered.
     - ``reason``: why the first try failed.
     - ``session``: the name of the client session that sent the request.
-    - ``timeline``: the timeline of the leader that acknowledged the write, if the database reports one.
+    - ``timeline``: the timeline (a number that rises at each failover) of the database leader that acknowledged the
+      write, or None if the database reports none.
     """
 
     kind: RequestKind
@@ -67,7 +68,7 @@ History = tuple[Request, ...]
 
 
 def qualify_path(request_type: str, application: str) -> str:
-    """Append the application, if not empty, to a request type: ``read page`` becomes ``read page of news``."""
+    """Append an application's name, if any, to a request type: ``read page`` becomes ``read page of news``."""
     return f"{request_type} of {application}" if application else request_type
 
 

@@ -1,4 +1,4 @@
-"""Turn a drill's raw data into its record: each promise, its measurement and its verdict. Pure.
+"""Turn a drill's raw data into its record: each promise (a tested guarantee), its measurement and its verdict.
 
 A *path* is a type of request, such as ``read page``. A *ledger* is the history of a client's uniquely keyed writes.
 """
@@ -33,12 +33,11 @@ from holdfast.drills.record import (
 )
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 
-# A cache with asynchronous replication may lose writes that its primary acknowledged while already failing. An
-# isolated primary accepts writes for at most 3 s: it tolerates a replication lag of 1 s, rounds the lag to whole
-# seconds, and checks it once a second. The extra half second allows for slow clients and clock errors.
+# A cache may lose writes that were acknowledged within this time of the start of a fault. An isolated primary accepts
+# writes for at most 3 s: it tolerates 1 s of replication lag, rounds the lag to whole seconds, and checks it once a
+# second. The extra half second allows for slow clients and clock errors.
 CACHE_BOUND_S = 3.5
-# Holdfast's own time limits were measured on an idle computer; a busy one may take twice as long. Limits from the
-# cluster file are applied exactly.
+# A scenario's ``max_pause_s`` was measured on an idle computer, so it is extended by this factor for a busy one.
 BUSY_COMPUTER_FACTOR = 2.0
 HistoryT = TypeVar("HistoryT")
 
@@ -149,8 +148,10 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     histories = drill.loads.histories.values()
     writes = [request for history in histories for request in history if request.kind is RequestKind.WRITE]
     reads = sum(request.ok for history in histories for request in history if request.kind is RequestKind.READ)
-    writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
-    is_confirmed, keys_by_path = all(fault.is_confirmed for fault in drill.faults), drill.loads.final_keys
+    fault_end_s = drill.healed_s + 1.0  # The extra second gives an instantaneous fault a duration.
+    writes_during_fault = sum(drill.fault_s <= request.started_s <= fault_end_s for request in writes)
+    is_confirmed = all(fault.is_confirmed for fault in drill.faults)
+    keys_by_path = drill.loads.final_keys
     if not keys_by_path:
         return judge_read_only(reads, is_confirmed, has_clients=bool(drill.loads.active_loads))
     # The data must have been read back at the end of the drill. A cache may lose writes, so its data is required
@@ -191,21 +192,22 @@ def judge_recovery_time(
     undone, and the recovery of writes is measured from that time. ``slack_factor`` is the factor by which the limit
     is extended on a busy computer.
     """
-    reads = [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
-    writes = [(path, "writes", path.longest_gap_s) for path in _served_paths(paths, WRITE_PATHS)]
-    if writes_from_s is not None:
-        writes = [(path, "once the fault is undone, writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
-    return tuple(
-        _judge_outage(path, label, max(0.0, outage_s), rto_s, slack_factor)
-        for path, label, outage_s in (*writes, *reads)
-    )
+    write_paths = _served_paths(paths, WRITE_PATHS)
+    if writes_from_s is None:
+        outages = [(path, "writes", path.longest_gap_s) for path in write_paths]
+    else:
+        label = "once the fault is undone, writes"
+        outages = [(path, label, max(0.0, _gap_end_s(path) - writes_from_s)) for path in write_paths]
+    outages += [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
+    return tuple(_judge_outage(path, label, outage_s, rto_s, slack_factor) for path, label, outage_s in outages)
 
 
 def _served_paths(paths: Sequence[PathStatistics], names: Sequence[str]) -> tuple[PathStatistics, ...]:
     """Pick the first path in ``names`` that had acknowledged requests; return its statistics for each application."""
-    served_paths = [(without_application(path.name), path) for path in paths if path.acknowledged]
-    first_name = next((name for name in names if name in dict(served_paths)), "")
-    return tuple(path for name, path in served_paths if name == first_name)
+    for name in names:
+        if matches := tuple(path for path in paths if path.acknowledged and without_application(path.name) == name):
+            return matches
+    return ()
 
 
 def _gap_end_s(path: PathStatistics) -> float:
@@ -216,9 +218,9 @@ def _judge_outage(path: PathStatistics, label: str, outage_s: float, rto_s: floa
     has_recovered = path.recovered_s is not None
     measured = f"{outage_s:.2f} s" + ("" if has_recovered else ", and never recovered")
     verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and has_recovered else Verdict.BROKEN
-    suffix = path.name.removeprefix(without_application(path.name))
+    of_application = path.name.removeprefix(without_application(path.name))
     target = f"{rto_s:g} s" + (f", on a busy computer {rto_s * slack_factor:g} s" if slack_factor > 1 else "")
-    return Promise(f"{label}{suffix} are back within the promised time", target, measured, verdict)
+    return Promise(f"{label}{of_application} are back within the promised time", target, measured, verdict)
 
 
 def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple[Promise, ...]:
@@ -233,8 +235,8 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple
 
 
 def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:
-    """Check that no request at the edge failed. A try that a customer had to repeat counts as failed."""
-    failed, total = _count_edge_tries(requests)
+    """Check that no HTTP request of a customer failed. A try that the customer had to repeat counts as failed."""
+    failed, total = _count_http_tries(requests)
     if failed:
         verdict = Verdict.BROKEN
     else:
@@ -242,10 +244,10 @@ def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...
     return (Promise("no request fails", "0 failed", f"{failed} failed of {total}", verdict),)
 
 
-def _count_edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
-    """Return the number of failed tries at the edge, and the total number of tries there."""
-    edge_paths = ("write order", *READ_PATHS)
-    histories = [history for path, history in requests.items() if without_application(path) in edge_paths]
+def _count_http_tries(requests: Mapping[str, History]) -> tuple[int, int]:
+    """Return how many tries of the customers' HTTP requests failed, and how many there were in total."""
+    http_paths = ("write order", *READ_PATHS)
+    histories = [history for path, history in requests.items() if without_application(path) in http_paths]
     failed = sum(request.failed_tries for history in histories for request in history)
     return failed, sum(request.tries for history in histories for request in history)
 
@@ -267,7 +269,7 @@ def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Pro
 def judge_recovery_point(
     ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Check that a failed site lost at most ``rpo_s`` seconds of writes. If so, use ``safety`` as the verdict."""
+    """Check that a failed site lost at most ``rpo_s`` seconds of writes. Within that, the verdict is ``safety``."""
     if not ledgers:
         return ()
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
@@ -295,7 +297,7 @@ def report_vip_overlaps(
         return ()
     length_s = sum((overlap.until_s or overlap.at_s) - overlap.at_s for overlap in overlaps)
     gap_s = max((path.longest_gap_s for path in _served_paths(paths, READ_PATHS)), default=0.0)
-    failed, total = _count_edge_tries(requests)
+    failed, total = _count_http_tries(requests)
     measured = (
         f"{length_s:.1f} s with two holders; {failed} of {total} requests failed, "
         f"no page was served for up to {gap_s:.1f} s"
@@ -307,8 +309,8 @@ def report_vip_overlaps(
 def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tuple[Promise, ...]:
     """Judge whether the drill's maintenance operation completed and left nothing behind.
 
-    Without a fault it must complete. Under a fault it may fail, but if it fails before its first change, the drill
-    has tested nothing.
+    Without a fault, the operation must complete. Under a fault it may fail. But if it fails before it has changed
+    anything, the drill has tested nothing, and the verdict is unknown.
     """
     name, promises = scenario.maintenance, []
     if scenario.loses_site or (name and not scenario.faults):
@@ -338,8 +340,8 @@ def _sql_writes(drill: DrillRun) -> History:
 def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
     """Check that the database never failed over, which means that one leader acknowledged all ``writes``.
 
-    A leader is identified by its timeline, or by its host if the database reports no timeline. In a multi-primary
-    database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
+    A leader is identified by its timeline (a number that rises at each failover), or else by its host. In a
+    multi-primary database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
     """
     sentence, target = "the database does not fail over", "0 failovers"
     leaders = {write.timeline or write.host for write in writes}
@@ -369,7 +371,7 @@ def describe_first_unkept(promises: Iterable[Promise]) -> str:
 
 
 def collect_moments(drill: DrillRun) -> tuple[Moment, ...]:
-    """Return all moments of the drill, sorted by time."""
+    """Return all events (`Moment`) that were observed during the drill, sorted by time."""
     maintenance = (Moment(drill.fault_s, "maintenance", drill.maintenance.text),) if drill.maintenance.text else ()
     moments = (*drill.observations.moments, *drill.observations.violations, *maintenance)
     return tuple(sorted(moments, key=lambda moment: moment.at_s))
@@ -392,4 +394,5 @@ def measure_old_leader_acks_s(drill: DrillRun) -> float | None:
     timelines = {write.timeline or 0 for write in writes}
     if len(timelines) < 2:
         return None
-    return max(0.0, max(write.ended_s for write in writes if (write.timeline or 0) < max(timelines)) - drill.fault_s)
+    last_old_ack_s = max(write.ended_s for write in writes if (write.timeline or 0) < max(timelines))
+    return max(0.0, last_old_ack_s - drill.fault_s)

@@ -41,8 +41,8 @@ class MaintenanceResult:
 class MaintenanceRun:
     """A maintenance operation in progress. Does nothing if ``maintenance`` is None.
 
-    When the operation makes its first change, ``on_change`` is called and the event ``under_way`` is set. At the
-    latest, the event is set when the operation ends.
+    When the operation makes its first change, ``on_change`` is called and the event ``under_way`` is set. If the
+    operation ends without making a change, the event is set then.
     """
 
     def __init__(self, name: str, maintenance: Maintenance | None, on_change: ChangeCallback) -> None:
@@ -82,9 +82,10 @@ class MaintenanceRun:
     async def undo(self, timeout_s: float) -> None:
         """Undo a started operation, at most once. A failure is reported in ``result.undo_error``.
 
-        ``timeout_s``: how long to wait first for a cancelled operation to end and release its locks.
+        ``timeout_s``: how long to wait, before undoing, for a cancelled operation to end and release its locks.
         """
-        maintenance, self._maintenance = self._maintenance, None
+        maintenance = self._maintenance
+        self._maintenance = None  # A second call must do nothing.
         if maintenance is None or maintenance.undo is None or self._task is None:
             return
         await asyncio.wait([self._task], timeout=timeout_s)

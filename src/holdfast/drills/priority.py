@@ -1,11 +1,11 @@
-"""Raise the CPU priority of the drill's clients. A starved client would report outages that never happened."""
+"""Raise the CPU priority of the drill's clients. A client without CPU time would report false outages."""
 
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-# A thread with this niceness has about nine times the weight of an ordinary one.
+# A thread with this niceness gets about nine times as much CPU time as an ordinary thread that competes with it.
 NICE = -10
 # With autogroups (see sched(7)) the kernel first divides CPU time among sessions, so the session's niceness must be
 # lowered as well as the thread's.
@@ -15,8 +15,8 @@ AUTOGROUP = Path("/proc/self/autogroup")
 def raise_priority(autogroup: Path = AUTOGROUP) -> bool:
     """Raise the priority of the calling thread and its session. Returns False if that is not possible.
 
-    The clients need this in a lab, where they share CPUs with the servers that they measure. New threads and
-    processes do not inherit the priority of the calling thread.
+    The clients need this in a lab (a test cluster on this computer), where they share CPUs with the servers that they
+    measure. New threads and processes do not inherit the priority of the calling thread.
     """
     # Only Linux has this call, and only Linux can run a lab.
     if not hasattr(os, "sched_setscheduler"):

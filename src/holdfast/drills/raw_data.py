@@ -18,7 +18,7 @@ class DrillRun:
     - ``diagnoses``: for each fault, a sentence that says what an operator should have concluded.
     - ``recovery_s``: the time from ``healed_s`` to recovery, or None if the cluster did not recover.
     - ``stop_reason``: why the drill was stopped early, or "".
-    - ``read_errors``: the error for each source whose data could not be read back.
+    - ``read_errors``: the error for each server or client whose data could not be read back at the end.
     - ``site_lost_s``: when the failover to the other site began, or None if no site was abandoned.
     """
 

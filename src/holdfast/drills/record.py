@@ -29,11 +29,11 @@ def worst(verdicts: Iterable[Verdict]) -> Verdict:
 class InjectedFault:
     """One fault as it was injected; times are seconds of the drill's clock.
 
-    - ``target``: the name by which the scenario selects the hosts to hit, such as ``leader``.
+    - ``target``: the name by which the scenario selects the affected hosts, such as ``leader``.
     - ``hosts``: the hosts that the target referred to when the fault was injected.
     - ``evidence``: sentences showing that the fault took effect.
-    - ``undone_by_timer``: whether the undo timer on the machine (a dead man's switch) undid the fault before the
-      drill did.
+    - ``undone_by_timer``: whether the fault was undone by the safety timer on the machine, and not by the drill. The
+      timer exists in case the drill is killed.
     """
 
     fault: str
@@ -110,7 +110,7 @@ class CheckResult:
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A promise, with the promised value (``target``) and the measured value."""
+    """A guarantee that a drill tests, stated in ``sentence``, with its ``target`` and its ``measured`` value."""
 
     sentence: str
     target: str
@@ -175,7 +175,8 @@ class DrillRecord:
 class Unsupported:
     """A drill or a known disaster that cannot be tested on this cluster, and the reason.
 
-    ``codes`` identifies the known disasters that stay untested, such as ``E7``; see `faults.catalogue`.
+    A known disaster is a kind of failure that has a code in `faults.catalogue`, such as ``E7`` for a clock that
+    jumps. ``codes`` lists the disasters that stay untested.
     """
 
     name: str
@@ -189,10 +190,11 @@ class Unsupported:
 class Proof:
     """A complete run of ``holdfast drill prove``: the tested cluster, the software versions, and all drills.
 
-    - ``digest``: the digest of the design.
+    - ``digest``: the hash of the design, which is the cluster's desired state.
     - ``holdfast_version``, ``engine_versions``: the version of Holdfast, and the installed version of each engine.
     - ``started_at``: the wall-clock time of the start, in ISO 8601.
     - ``machine``: a description of the computer that ran the drills.
+    - ``promises``: the cluster's targets, such as its recovery time, by name.
     - ``repeat_command``: the command that repeats the run.
     - ``topology_svg``: the diagram of the design.
     - ``limits``: sentences that say what the run does not prove.

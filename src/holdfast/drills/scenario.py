@@ -18,9 +18,9 @@ SITE_FAILOVER = "site failover"
 class PlannedFault:
     """One fault of a scenario.
 
-    - ``target``: the hosts to hit, as a name from `faults.targets` such as ``leader``; "" for the fault's default.
-    - ``at_s``: the delay before the fault is injected. It counts from the start of the scenario. If the fault is to
-      strike during maintenance, it counts from the first change that the maintenance makes.
+    - ``target``: the affected hosts, as a name from `faults.targets` such as ``leader``; "" for the fault's default.
+    - ``at_s``: the delay before the fault is injected. It counts from the start of the scenario. If the fault is
+      injected during maintenance, it counts from the first change that the maintenance makes.
     - ``hold_s``: how long the fault lasts, or None for the fault's default.
     """
 
@@ -43,7 +43,7 @@ class PlannedFault:
 class Scenario:
     """The definition of a drill: its faults, and optional maintenance that runs at the same time.
 
-    - ``codes``: the codes of the known disasters that the drill simulates; see `faults.catalogue`.
+    - ``codes``: the kinds of failure that the drill simulates, as codes such as ``A1``; see `faults.catalogue`.
     - ``promise``: the condition that the cluster must meet.
     - ``maintenance``: the maintenance operation during which the faults are injected, such as `SWITCHOVER`; "" for
       none.
@@ -52,12 +52,12 @@ class Scenario:
     - ``must_refuse_writes``: whether the database must refuse writes while the faults last. The promised recovery
       time then counts from the moment at which the last fault is undone.
     - ``must_keep_leader``: whether the database's leader must remain the same.
-    - ``max_pause_s``: the longest pause that maintenance may cause for clients. 0 means no separate limit.
-      Otherwise it caps the promised recovery time, and no request at the edge may fail.
-    - ``uses_both_sites``: whether the drill needs two sites and has clients at both. Targets refer to the site in
-      charge.
-    - ``keeps_targets``: whether targets keep referring to the hosts that they matched at the start, even if roles
-      move.
+    - ``max_pause_s``: the longest pause that maintenance may cause for clients, or 0 for no separate limit. If set,
+      it replaces a longer promised recovery time, and no HTTP request may fail.
+    - ``uses_both_sites``: whether the drill needs two sites and has clients at both. The faults' targets then
+      refer to the site that takes writes.
+    - ``keeps_targets``: whether a target such as ``leader`` always means the host that had this role at the start,
+      even if the role has moved since.
     - ``changes_files``: whether a client also changes and reads files in the shared folder, if there is one.
     """
 
@@ -78,7 +78,7 @@ class Scenario:
 
     @property
     def loses_site(self) -> bool:
-        """Whether the operator responds to the fault by abandoning the site, together with its last writes."""
+        """Whether the operator responds to the fault with a failover to the other site, which may lose writes."""
         return self.maintenance == SITE_FAILOVER
 
 

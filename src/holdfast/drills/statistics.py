@@ -1,4 +1,4 @@
-"""Statistics of a request history. Pure; always rounds towards the worse result."""
+"""Statistics of a request history. Durations are rounded up, so a result never looks better than it was."""
 
 import math
 from collections import Counter
@@ -10,9 +10,9 @@ from holdfast.drills.history import History, Outcome, Request, RequestKind, requ
 from holdfast.drills.record import PathStatistics
 
 # Statistics in seconds are rounded up to this many decimals.
-DIGITS = 3
+DECIMAL_PLACES = 3
 # Gaps up to this length do not count as interruptions.
-UNINTERRUPTED_S = 0.5
+MAX_NORMAL_GAP_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,21 +46,22 @@ def longest_gap(success_times_s: Iterable[float], begin_s: float, end_s: float) 
     return max(gaps, key=lambda gap: gap.length_s)
 
 
-def is_steady(success_times_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
-    """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds."""
-    return longest_gap(success_times_s, now_s - window_s, now_s).length_s <= gap_max_s
+def is_steady(success_times_s: Iterable[float], now_s: float, window_s: float, max_gap_s: float) -> bool:
+    """Return whether no gap between successes exceeded ``max_gap_s`` in the last ``window_s`` seconds."""
+    return longest_gap(success_times_s, now_s - window_s, now_s).length_s <= max_gap_s
 
 
-def is_keeping_up(history: Iterable[Request], now_s: float, window_s: float, late_s: float) -> bool:
-    """Return whether the cluster keeps up with the load, completing requests within ``late_s``.
+def is_keeping_up(history: Iterable[Request], now_s: float, window_s: float, limit_s: float) -> bool:
+    """Return whether the cluster keeps up with the load.
 
-    The examined period lasts ``window_s`` and ends ``late_s`` before now, so all its unfinished requests are late.
-    Individual requests may be late or fail, but the gap between two timely requests must not exceed ``late_s``.
+    A request is timely if it succeeds within ``limit_s`` of its scheduled start. Some requests may be late or fail,
+    but consecutive timely requests must be scheduled at most ``limit_s`` apart. The examined period lasts
+    ``window_s``. It ends ``limit_s`` before now, because later requests may still turn out to be timely.
     """
     timely_starts_s = [
-        request.intended_s for request in history if request.ok and request.ended_s - request.intended_s <= late_s
+        request.intended_s for request in history if request.ok and request.ended_s - request.intended_s <= limit_s
     ]
-    return is_steady(timely_starts_s, now_s - late_s, window_s, late_s)
+    return is_steady(timely_starts_s, now_s - limit_s, window_s, limit_s)
 
 
 def percentile(values: Sequence[float], percent: float) -> float | None:
@@ -114,7 +115,7 @@ def path_statistics(
         indeterminate=outcomes[Outcome.INDETERMINATE],
         took_effect=took_effect,
         lost=lost,
-        longest_gap_s=round_up(gap.length_s, DIGITS),
+        longest_gap_s=round_up(gap.length_s, DECIMAL_PLACES),
         gap_from_s=gap.from_s,
         recovered_s=recovery_time_s(success_times_s, begin_s, first_fault_s, end_s),
         p50_s=_round_up_optional(percentile(latencies_s, 50)),
@@ -124,7 +125,7 @@ def path_statistics(
 
 
 def _round_up_optional(value: float | None) -> float | None:
-    return None if value is None else round_up(value, DIGITS)
+    return None if value is None else round_up(value, DECIMAL_PLACES)
 
 
 def recovery_time_s(
@@ -132,13 +133,13 @@ def recovery_time_s(
 ) -> float | None:
     """Return the time from the first fault to the success that ended the longest gap after that fault.
 
-    Returns 0 if the gap is too short to count as an interruption: at most `UNINTERRUPTED_S`, or at most twice the
+    Returns 0 if the gap is too short to count as an interruption: at most `MAX_NORMAL_GAP_S`, or at most twice the
     longest gap before the fault. Returns None if there was no fault, or no success after the gap.
     """
     if first_fault_s is None or not begin_s <= first_fault_s <= end_s:
         return None
     gap = longest_gap(success_times_s, first_fault_s, end_s)
     baseline_gap_s = longest_gap(success_times_s, begin_s, first_fault_s).length_s
-    if gap.length_s <= max(UNINTERRUPTED_S, 2 * baseline_gap_s):
+    if gap.length_s <= max(MAX_NORMAL_GAP_S, 2 * baseline_gap_s):
         return 0.0
-    return round_up(gap.to_s - first_fault_s, DIGITS) if gap.to_s in success_times_s else None
+    return round_up(gap.to_s - first_fault_s, DECIMAL_PLACES) if gap.to_s in success_times_s else None
