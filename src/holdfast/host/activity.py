@@ -11,13 +11,13 @@ PROC = Path("/proc")
 
 
 class Activity(NamedTuple):
-    """Cumulative counters of a set of processes. All except ``wakeups`` include the children that have exited.
+    """Cumulative counters of a set of processes. All except ``wakeups`` also count their exited child processes.
 
     - ``written_bytes``: the bytes written to files, pipes and sockets.
     - ``disk_bytes``: the bytes read from and written to disks.
     - ``processor_s``: the processor time used.
-    - ``wakeups``: the voluntary context switches. A process that traverses a network file system increases only this
-      counter, because it mostly waits for one round trip after another.
+    - ``wakeups``: the voluntary context switches. This is the only counter that rises while a process scans a network
+      file system, because such a process mostly waits for replies from the network.
     """
 
     written_bytes: float = 0
@@ -42,8 +42,8 @@ class Stall(NamedTuple):
     unit: str = ""
 
 
-# The limit for commands that process an engine's data. It is longer than the engines' own retries and lock waits, so
-# that an engine can report its own error before it is killed.
+# The limit for commands that process stored data, such as a backup. It is longer than the retries and lock waits of
+# those programs, so that a program can report its own error before it is killed.
 DATA_STALL = Stall(3600.0)
 
 
@@ -59,10 +59,11 @@ class StallWatch:
         """Return whether all counters have grown more slowly than `MIN_RATES` for ``Stall.seconds``."""
         activity, now_s = self._measure(), time.monotonic()
         idle_s = now_s - self._baseline_s
-        if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._baseline, MIN_RATES, strict=True)):
+        counters = zip(activity, self._baseline, MIN_RATES, strict=True)
+        if any(current - baseline > min_rate * idle_s for current, baseline, min_rate in counters):
             self._baseline, self._baseline_s = activity, now_s
             return False
-        # The totals can drop when a process exits. Lower the baseline with them, or later work would go unnoticed.
+        # The totals can drop when a process exits. The baseline must drop too, or later work would go unnoticed.
         self._baseline = Activity(*map(min, self._baseline, activity))
         return idle_s >= self._stall.seconds
 
@@ -91,7 +92,8 @@ def unit_processes(units: Iterable[str]) -> list[int]:
     pids = []
     for folder in PROC.glob("[0-9]*"):
         with suppress(OSError):
-            if names.intersection((folder / "cgroup").read_text().strip().split("/")):
+            cgroup_path_parts = (folder / "cgroup").read_text().strip().split("/")
+            if names.intersection(cgroup_path_parts):
                 pids.append(int(folder.name))
     return pids
 
@@ -106,7 +108,7 @@ def measure_activity(pids: Iterable[int]) -> Activity:
     written_bytes = disk_bytes = ticks = wakeups = 0
     for folder in (PROC / str(pid) for pid in pids):
         with suppress(OSError):
-            # utime, stime, cutime and cstime.
+            # These fields are utime, stime, cutime and cstime: the processor time in clock ticks.
             ticks += sum(map(int, _read_stat_fields(folder)[11:15]))
             for thread in (folder / "task").iterdir():
                 wakeups += _read_counters(thread / "status").get(b"voluntary_ctxt_switches", 0)
