@@ -26,8 +26,8 @@ _KEY_FILE_FORMATS = {
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that have a repository or a database with WAL; none if the cluster has no backup layer.
 
-    If the layer exists but no host qualifies, the result is the layer's first host. Nothing runs there, but
-    Holdfast records a layer's `repository_locations` only if the layer has a member.
+    If the layer exists but no host qualifies, the result is the layer's first host, although nothing runs there. The
+    reason is that Holdfast records `repository_locations` only for a layer that is placed on at least one host.
     """
     if not layer.hosts:
         return ()
@@ -53,8 +53,11 @@ def wal_database_hosts(spec: Spec) -> set[str]:
     return {host for layer in spec.of_kind("database") if layer.options.has_wal for host in layer.hosts}
 
 
-def keeps_state(spec: Spec) -> bool:
-    """Return whether the repositories hold the cluster's state. Debian 14's pgBackRest cannot store such files."""
+def can_store_state(spec: Spec) -> bool:
+    """Return whether pgBackRest can store the cluster's state: Holdfast's own passwords, keys and history.
+
+    The pgBackRest of Debian 14 (Forky) cannot upload arbitrary files to a repository.
+    """
     return spec.debian < Debian.FORKY
 
 
@@ -64,7 +67,8 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     seen_hosts: set[str] = set()
     for index, target in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
-        if sum(map(bool, (target.hosts, target.s3, target.sftp))) != 1:
+        destinations = [destination for destination in (target.hosts, target.s3, target.sftp) if destination]
+        if len(destinations) != 1:
             message = "a repository needs exactly one of `hosts`, `s3` and `sftp`"
             yield Problem(path, message, "write each as a separate item under `to`")
         for host_index, host in enumerate(target.hosts):
@@ -81,14 +85,14 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _check_offsite_state(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse off-site backups without a copy of the cluster's state beside them, because it holds their key."""
+    """Refuse off-site backups unless the cluster's state is uploaded too. It holds the key that decrypts them."""
     is_offsite = any(repository.offsite for repository in repositories(spec, layer))
-    # The engine that backs up files and other databases uploads the state too.
+    # Files and other kinds of database are backed up by another program, which uploads the state as well.
     has_other_backups = any(
         other.options.hosts_with_files(spec, other.hosts) or other.options.hosts_with_own_backups(other.hosts)
         for other in spec.layers.values()
     )
-    if is_offsite and wal_database_hosts(spec) and not keeps_state(spec) and not has_other_backups:
+    if is_offsite and wal_database_hosts(spec) and not can_store_state(spec) and not has_other_backups:
         message = f"on Debian {spec.debian}, only backups of files take the key of the backups off-site"
         yield Problem(("layers", layer.name, "to"), message, "name a folder under an application's `files`")
 
@@ -138,7 +142,8 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report the ways in which backups could be lost, and repositories that expose the data."""
-    all_repositories, option_path = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
+    all_repositories = repositories(spec, layer) if layer.hosts else ()
+    option_path = f"layers.{layer.name}.to"
     yield from _find_short_lived_backups(spec, layer)
     for name, count in Counter(repository.location for repository in all_repositories).items():
         if count > 1:

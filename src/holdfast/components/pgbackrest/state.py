@@ -1,6 +1,9 @@
-"""Describe how to fetch the cluster's state from off-site storage when no server is left."""
+"""Describe how to fetch the cluster's state from off-site storage when no server is left.
 
-from holdfast.components.pgbackrest.spec import keeps_state, wal_database_hosts
+The *state* is Holdfast's own data about a cluster: its passwords and keys, its releases and its history.
+"""
+
+from holdfast.components.pgbackrest.spec import can_store_state, wal_database_hosts
 from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.model.backup import STATE_FETCH_FOLDER, StateCopy
 from holdfast.model.spec import Layer, Spec
@@ -18,7 +21,7 @@ GLOBAL_SETTINGS = (
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
     """Return the off-site copies of the state. There are none unless the cluster has a database with WAL."""
-    has_copies = layer.hosts and wal_database_hosts(spec) and keeps_state(spec)
+    has_copies = layer.hosts and wal_database_hosts(spec) and can_store_state(spec)
     all_repositories = repositories(spec, layer) if has_copies else ()
     return tuple(
         _build_state_copy(spec, repository, repository.offsite)
@@ -32,8 +35,9 @@ def _build_state_copy(spec: Spec, repository: Repository, offsite: OffsiteStorag
     script = f"{STATE_FETCH_FOLDER}/fetch"
     target = f"{STATE_FETCH_FOLDER}/state"
     options = storage_settings(offsite, offsite_folder_of(spec), repository.secret_prefix, f"{STATE_FETCH_FOLDER}/")
+    config_lines = (*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()))
     files = {
-        config: "\n".join((*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
+        config: "\n".join(config_lines) + "\n",
         script: render(__package__, "state.sh.j2", config=config, folder=STATE_FETCH_FOLDER, target=target),
         **repository.credential_files(f"{STATE_FETCH_FOLDER}/"),
     }

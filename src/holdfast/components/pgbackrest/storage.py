@@ -31,7 +31,7 @@ def _s3_settings(storage: S3, folder: str, secret_prefix: str, credential_prefix
         **({"storage-port": port} if port else {}),
         "s3-bucket": storage.bucket,
         "s3-region": escape_marks(storage.region),
-        # Self-hosted stores have no DNS name for each bucket.
+        # The style "host" needs a DNS name for each bucket, which self-hosted S3 servers do not have.
         "s3-uri-style": "host" if hostname.endswith(".amazonaws.com") else "path",
         "s3-key": escape_marks(storage.access_key),
         "s3-key-secret": value_mark(f"{secret_prefix}/secret_key"),

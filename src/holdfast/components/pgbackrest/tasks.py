@@ -18,7 +18,8 @@ from holdfast.model.task import Task
 
 def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
     """Return the tasks that make a full backup into every repository."""
-    tasks, reason = [], "the data is copied from a replica if there is one"
+    reason = "the data is copied from a replica if there is one"
+    tasks = []
     for context in contexts:
         repositories = repositories_served(context.spec, context.layer, context.host.name)
         if repositories and context.bindings_of(WalTerms):
@@ -30,9 +31,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that makes any due backups now; None if this host makes no backups."""
-    makes_backups = repositories_served(context.spec, context.layer, context.host.name) and context.bindings_of(
-        WalTerms
-    )
+    repositories = repositories_served(context.spec, context.layer, context.host.name)
+    makes_backups = repositories and context.bindings_of(WalTerms)
     return ("systemctl", "start", "--no-block", UPKEEP_UNIT) if makes_backups else None
 
 
@@ -50,10 +50,12 @@ def restore_part(
 
     ``part`` holds the name of a database in that server, optionally followed by the name of a table.
     """
-    if not _local_terms(context, database):
+    if not _find_local_server(context, database):
         return None
+    # "give" is the subcommand for a partial restore. The probe reports the time of the last one under this key.
+    finished_at_key = f"given of {database}"
     argv = (PROGRAM, "give", database, *target, "--part", *part)
-    return partial_restore_task(context.member, argv, part, database, f"given of {database}", requested_at)
+    return partial_restore_task(context.member, argv, part, database, finished_at_key, requested_at)
 
 
 def open_copy(
@@ -63,7 +65,7 @@ def open_copy(
 
     Returns None if the server does not run on this host.
     """
-    if not (terms := _local_terms(context, database)):
+    if not (terms := _find_local_server(context, database)):
         return None
     argv = (PROGRAM, "open", database, *target)
     task = open_copy_task(context.member, argv, database, f"copy of {database}", requested_at)
@@ -76,9 +78,10 @@ def dump(context: Context, database: str, target: tuple[str, ...], name: str) ->
 
     Only a copy is restored; production is not touched. Returns None if the server does not run on this host.
     """
-    return (PROGRAM, "dump", database, *target, "--part", name) if _local_terms(context, database) else None
+    return (PROGRAM, "dump", database, *target, "--part", name) if _find_local_server(context, database) else None
 
 
-def _local_terms(context: Context, database: str) -> WalTerms | None:
+def _find_local_server(context: Context, database: str) -> WalTerms | None:
+    """Return the folders and system user of the server ``database``; None if it does not run on this host."""
     bindings = local_databases(context)
     return next((binding.offer.terms for binding in bindings if binding.server.component == database), None)

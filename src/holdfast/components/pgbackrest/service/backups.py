@@ -199,7 +199,7 @@ def back_up_if_due(
             # is lost, or when the database was restored to a point before that backup.
             history = history_of(stanza, number, stanza_infos[0], None, REPOSITORY_CONFIG)
             first_segment = backups[-1]["archive"]["start"]
-            if history.has_abandoned(backups[-1]) or has_lost_wal(stanza, number, first_segment, now):
+            if history.rules_out(backups[-1]) or has_lost_wal(stanza, number, first_segment, now):
                 kind = "full"
     except HostError as error:
         return replace(state, error=str(error))

@@ -60,7 +60,7 @@ class WrongKeyError(HostError):
 
 def upload_state() -> None:
     """Update the state in every repository that this host serves, and record the outcomes."""
-    # If pgBackRest lacks the command repo-put, the file backups store the state instead (`keeps_state` in `spec.py`).
+    # If pgBackRest lacks the command repo-put, the file backups store the state (`can_store_state` in `spec.py`).
     if not (STATE / "current").exists() or not has_repo_put():
         return
     success = UploadResult((STATE / "current").stat().st_mtime_ns)

@@ -2,8 +2,8 @@
 
 Damaged pages and files are recorded as an annotation of the backup. The results of restore tests cannot be
 annotations: the tests run on other hosts, perhaps while a backup holds the lock that annotating needs. So each result
-is an empty file, ``restore-tests/STANZA/FULL_BACKUP.failed`` or ``.passed``. A pgBackRest without the command
-repo-put can store it only as it stores WAL, so the file is then in the folder of the WAL archive.
+is an empty file, ``restore-tests/STANZA/FULL_BACKUP.failed`` or ``.passed``. Some versions of pgBackRest lack the
+command `repo-put`. With those, the file is uploaded with `archive-push`, and so is stored in the WAL archive.
 """
 
 from collections.abc import Mapping, Sequence
@@ -54,7 +54,7 @@ def newest_fault(backups: Sequence[Info], test_results: Mapping[str, bool]) -> s
 
 
 def read_test_results(config_path: Path, stanza: str, repo_number: int) -> dict[str, bool]:
-    """Return whether the last restore test of each full backup has passed, by label, oldest backup first.
+    """Map the label of each tested full backup to whether its last restore test passed, oldest backup first.
 
     Raises HostError.
     """
@@ -62,8 +62,12 @@ def read_test_results(config_path: Path, stanza: str, repo_number: int) -> dict[
         [f"{TEST_RESULTS_FOLDER}/{stanza}"] if has_repo_put() else current_archive(config_path, stanza, repo_number)
     )
     modified_times = list_folders(config_path, stanza, repo_number, folders)
-    results = (name.partition(".") for name in sorted(modified_times, key=lambda name: (modified_times[name], name)))
-    passed_by_label = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
+    passed_by_label = {}
+    # The files are read from oldest to newest, so that a later result replaces an earlier one.
+    for name in sorted(modified_times, key=lambda name: (modified_times[name], name)):
+        label, _, result = name.partition(".")
+        if result in ("passed", "failed"):
+            passed_by_label[label] = result == "passed"
     return dict(sorted(passed_by_label.items()))
 
 

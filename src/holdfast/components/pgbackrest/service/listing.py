@@ -66,17 +66,19 @@ class Listing:
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
     """List the backups in every repository. The queries run in parallel, because a failing one is slow.
 
-    ``folder`` selects another site's off-site backups. For ``thorough``, see `list_repository`.
+    ``folder`` selects another site's off-site backups. With ``thorough``, a leader also checks that new WAL arrives.
     """
     config_path = config_for_site_folder(folder, DATABASE_CONFIG if DATABASE_CONFIG.exists() else REPOSITORY_CONFIG)
     pairs = list(product(read_stanzas(config_path), read_repo_numbers(config_path)))
     with ThreadPoolExecutor(max(len(pairs), 1)) as pool:
-        return list(pool.map(lambda pair: list_repository(config_path, pair[0], pair[1], thorough), pairs))
+        futures = [pool.submit(list_repository, config_path, stanza, number, thorough) for stanza, number in pairs]
+        return [future.result() for future in futures]
 
 
 def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: bool = False) -> Listing:
     """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
-    tests = read_restore_tests().get(stanza, {}) if config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG) else {}
+    is_own_site = config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG)
+    tests = read_restore_tests().get(stanza, {}) if is_own_site else {}
     last_test = tests.get(repository_identity(config_path, repo_number), RestoreTest())
     listing = Listing(stanza, repo_number, last_test.last_passed_at)
     try:
@@ -102,8 +104,8 @@ def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: 
 def no_backup_reason(stanza_infos: list[Info]) -> str:
     """Return why a repository has no backup.
 
-    `pgbackrest info` reports one status for the repository and one for the stanza. The former is more specific, so it
-    is preferred.
+    `pgbackrest info` reports one status for the repository and one for the stanza. The repository's status is
+    preferred, because it is more specific.
     """
     if not stanza_infos:
         return NO_BACKUP_ERRORS[0]
@@ -132,17 +134,22 @@ def find_archived_until(
 
 
 def unrestorable_periods(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
-    """Return the periods for which WAL is missing. An end of 0 means that no backup was made since the gap."""
+    """Return the periods to which the database cannot be restored because WAL is missing, as (start, end).
+
+    A period ends when the first backup after the gap is complete. If there is no such backup yet, the end is 0.
+    """
     periods = []
     needed_segments = (name for name in arrival_times if name >= backups[0]["archive"]["start"])
     for segment_before, segment_after in find_gaps(needed_segments):
         later_ends = [
             backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= segment_after
         ]
-        # A backup can be restored up to its end, which comes a moment after its last segment has arrived. So the
-        # period starts no earlier than the end of a backup that precedes the gap.
+        # A backup's recorded end is slightly later than the arrival of its last segment, and the backup can be
+        # restored up to that end. So the period must not start before the end of a backup that precedes the gap.
         earlier_ends = [
             backup["timestamp"]["stop"] for backup in backups if backup["archive"]["stop"] <= segment_before
         ]
-        periods.append((max([arrival_times[segment_before], *earlier_ends]), min(later_ends, default=0.0)))
+        period_start = max([arrival_times[segment_before], *earlier_ends])
+        period_end = min(later_ends, default=0.0)
+        periods.append((period_start, period_end))
     return periods

@@ -28,6 +28,7 @@ from .restored_copy import copy_of, read_copy_settings, restore_into
 UNIT = "pgbackrest-proof.service"
 # How long a test waits for the repository to receive the WAL of all earlier commits.
 ARCHIVE_TIMEOUT_S = 180.0
+ARCHIVE_POLL_S = 5.0
 SQL_TIMEOUT_S = 300.0
 
 
@@ -37,7 +38,10 @@ def last_test_results() -> list[tuple[str, RestoreTest]]:
 
 
 def run_restore_tests() -> None:
-    """Test one repository of each database on this host, and record the result. A leader with replicas is skipped."""
+    """Test one repository of each database on this host, and record the result.
+
+    A database is skipped if this host is its leader and it has replicas, because a replica then runs the test.
+    """
     started_at, tests = time.time(), read_restore_tests()
     for stanza, settings in read_copy_settings().items():
         if settings.host_count > 1 and is_leader(stanza):
@@ -53,15 +57,20 @@ def test_next_repository(
     stanza: str, listings: list[Listing], previous_tests: dict[str, RestoreTest]
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested repository; return each repository's last test, by `repository_identity`."""
-    numbers = {repository_identity(DATABASE_CONFIG, listing.repository): listing.repository for listing in listings}
+    number_by_identity = {
+        repository_identity(DATABASE_CONFIG, listing.repository): listing.repository for listing in listings
+    }
     # Forget the tests of repositories that were removed from the cluster file, or their failures would stay forever.
-    current_tests = {name: test for name, test in previous_tests.items() if name in numbers}
-    names = [name for name, number in numbers.items() if number in testable_repositories(listings)]
-    return restore_tests.run_next_test(names, current_tests, lambda name: restore_and_read(stanza, numbers[name]))
+    current_tests = {identity: test for identity, test in previous_tests.items() if identity in number_by_identity}
+    testable_numbers = testable_repositories(listings)
+    candidates = [identity for identity, number in number_by_identity.items() if number in testable_numbers]
+    return restore_tests.run_next_test(
+        candidates, current_tests, lambda identity: restore_and_read(stanza, number_by_identity[identity])
+    )
 
 
 def testable_repositories(listings: list[Listing]) -> list[int]:
-    """Return the numbers of the repositories to test. One that cannot be listed counts too: it may have backups."""
+    """Return the numbers of the repositories that have backups, or that may have some but could not be listed."""
     return [listing.repository for listing in listings if listing.backups or listing.error not in NO_BACKUP_ERRORS]
 
 
@@ -72,7 +81,7 @@ def restore_and_read(stanza: str, number: int) -> str:
     settings = read_copy_settings()[stanza]
     check_arguments = [argument for pair in settings.check_queries.items() for argument in pair]
     publish_result = partial(record_test_result, stanza, number, backups[-1]["label"])
-    copy = copy_of(stanza, "proof")
+    copy = copy_of(stanza, purpose="proof")
     with (
         copy.restoring_temporarily(backups[-1]["info"]["size"]) as folder,
         restore_tests.publishing_result(publish_result),
@@ -106,7 +115,7 @@ def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
 
     Raises HostError.
     """
-    for _ in polls(ARCHIVE_TIMEOUT_S, 5.0):
+    for _ in polls(ARCHIVE_TIMEOUT_S, ARCHIVE_POLL_S):
         listing = list_repository(DATABASE_CONFIG, stanza, number)
         if listing.backups and listing.archived_until >= committed_at:
             return listing

@@ -20,7 +20,7 @@ TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
 class CopySettings:
     """The settings for restoring copies of a database on this host.
 
-    - ``program``: the program of the database's component that starts, checks and dumps a copy.
+    - ``program``: the path of the program that starts, checks and dumps a copy. The database engine provides it.
     - ``host_count``: the number of hosts that the database runs on.
     - ``check_queries``: the user's queries for restore tests, by name.
     - ``other_site_folder``: the folder of the other site's backups in the off-site storages.
@@ -38,17 +38,21 @@ def read_copy_settings() -> dict[str, CopySettings]:
 
 
 def copy_of(stanza: str, purpose: str) -> RestoredCopy:
-    """Return the `RestoredCopy` in DATA_DIRECTORY-``purpose``, which is on the same disk as the data directory."""
+    """Return the `RestoredCopy` that manages a database's copy for one purpose, such as "dump".
+
+    The copy's folder is beside the data directory, and has that directory's name with the purpose as a suffix.
+    """
 
     def stop(folder: Path) -> None:
         if (folder / "PG_VERSION").exists():
             run(read_copy_settings()[stanza].program, "stop", str(folder))
 
-    return RestoredCopy(Path(f"{read_config(DATABASE_CONFIG)[stanza]['pg1-path']}-{purpose}"), run_as_owner, stop)
+    data_dir = read_config(DATABASE_CONFIG)[stanza]["pg1-path"]
+    return RestoredCopy(Path(f"{data_dir}-{purpose}"), run_as_owner, stop)
 
 
 def run_as_owner(*argv: str) -> str:
-    """Run a command as the databases' system user. Raises HostError."""
+    """Run a command as the databases' system user, who is the owner of the TLS folder. Raises HostError."""
     prefix = ("runuser", "-u", (CONFIG_FOLDER / "tls").owner(), "--") if os.getuid() == 0 else ()
     return run(*prefix, *argv)
 
@@ -77,10 +81,11 @@ def open_copy(stanza: str, target: tuple[str, ...]) -> None:
 
 
 def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
-    """Load part of a copy into the running database. ``part`` names the database or table. Raises HostError."""
+    """Restore a copy, and load the database or table ``part`` from it into production. Raises HostError."""
     with copy_of(stanza, "part").restoring_temporarily(newest_backup_bytes(stanza)) as folder:
         restore_into(folder, stanza, *target)
         print(run(read_copy_settings()[stanza].program, "give", str(folder), *part))
+    # The probe reports this file's mtime as the end of the last partial restore.
     run_as_owner("touch", str(SPOOL / f"{stanza}.given"))
 
 

@@ -37,28 +37,30 @@ NO_BACKUP_CODES = (1, 2)
 # A restore writes this file into the data directory. It names the newest archived segment, so that the program that
 # replays the WAL can distinguish a gap from the end of the WAL.
 ARCHIVE_END_FILE = "archive_end.json"
-# HISTORY matches the name of a timeline's history file. FORK matches a line in it: an ancestor and the fork's LSN.
-HISTORY, FORK = re.compile(r"[0-9A-F]{8}\.history"), re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
+HISTORY_FILE_NAME = re.compile(r"[0-9A-F]{8}\.history")
+# A line of a timeline's history file: an ancestor timeline, and the LSN at which that ancestor was left.
+FORK_LINE = re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class TimelineHistory:
     """The ancestry of a ``timeline``. ``text`` is the content of its history file.
 
-    The history applies only to backups that started before ``valid_until``. A later backup on another timeline shows
-    that this timeline was abandoned. A restore must then fail, rather than follow this timeline from an older backup.
+    The history is used to rule out backups, but only those that started before the Unix time ``valid_until``. If a
+    later backup is on another timeline, then this timeline is the abandoned one. That backup must stay a candidate:
+    it is better that the restore fails than that it follows the abandoned timeline from an older backup.
     """
 
     timeline: int = 0
     text: str = ""
     valid_until: float = inf
 
-    def has_abandoned(self, backup: Info) -> bool:
-        """Return whether this timeline forked off before the end of a backup, and so cannot be reached from it."""
+    def rules_out(self, backup: Info) -> bool:
+        """Return whether this timeline forked off before a backup ended, so that the backup cannot lead to it."""
         backup_timeline = timeline_of(backup["archive"]["stop"])
         if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.valid_until:
             return False
-        fork_lsn = dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
+        fork_lsn = dict(FORK_LINE.findall(self.text)).get(str(backup_timeline), "0/0")
         return parse_lsn(backup["lsn"]["stop"]) > parse_lsn(fork_lsn)
 
 
@@ -91,7 +93,7 @@ def restore(
     infos, errors = query_repositories(
         stanza, [repository] if repository else read_repo_numbers(config_path), config_path
     )
-    if require_all and (all_errors := errors + unreadable_errors(infos)):
+    if require_all and (all_errors := errors + unreadable_repository_errors(infos)):
         raise HostError("; ".join(all_errors))
     errors += [
         f"{location_of(number)}: {no_backup_reason([stanza_info])}"
@@ -123,7 +125,7 @@ def restore(
     fetch_command = restore_command(data_dir, stanza, usable_infos, config_path)
     recovery_options.append(f"--recovery-option=restore_command={fetch_command}")
     choices = list(backups.items()) if repository else order_clean_first(stanza, usable_infos, choose, config_path)
-    backup = restore_first(data_dir, stanza, choices, recovery_options, timeline, config_path)
+    backup = restore_first_usable(data_dir, stanza, choices, recovery_options, timeline, config_path)
     archive_end_record = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
     records.write(Path(data_dir, ARCHIVE_END_FILE), archive_end_record)
 
@@ -133,8 +135,8 @@ def order_clean_first(
 ) -> list[tuple[int, Info]]:
     """Return (repository, backup) pairs in the order to try. ``choose`` is `candidate_backups` for the target.
 
-    An older backup without a fault is preferred to one that is flagged as bad, unless WAL is missing between the two:
-    restoring the older one would then lose commits. Raises HostError.
+    A backup is *clean* if it is not flagged as bad. An older clean backup is preferred to a newer flagged one, unless
+    WAL is missing between the two: restoring the older one would then lose commits. Raises HostError.
     """
     faults, clean_infos = {}, {}
     for number, stanza_info in infos.items():
@@ -154,7 +156,7 @@ def order_clean_first(
     return [*clean_choices, *(choice for choice in newest_choices if choice not in clean_choices)]
 
 
-def restore_first(
+def restore_first_usable(
     data_dir: str,
     stanza: str,
     backups: Iterable[tuple[int, Info]],
@@ -190,11 +192,10 @@ def candidate_backups(
     timeline: int | None,
     histories: Mapping[int, TimelineHistory],
 ) -> dict[int, Info]:
-    """Return each repository's last backup before a target, newest first: the newest needs the least WAL.
+    """Return each repository's last backup before a recovery target, newest first, as the newest needs the least WAL.
 
     pgBackRest itself would take the first repository's backup, however old.
     """
-
     last_backups = []
     for number, stanza_info in infos.items():
         # One repository may lack a history file that another has, so use the newest history among them all.
@@ -207,7 +208,7 @@ def candidate_backups(
         usable_backups = [
             backup
             for backup in current_backups([stanza_info])
-            if precedes_target(backup, target_type, target, timeline) and not history.has_abandoned(backup)
+            if precedes_target(backup, target_type, target, timeline) and not history.rules_out(backup)
         ]
         if usable_backups:
             last_backups.append((number, usable_backups[-1]))
@@ -255,10 +256,11 @@ def history_of(
     """Return a repository's history of a timeline (None: its latest), or an empty history if none can be read."""
     if stanza_info["db"] and (archive := archive_of(stanza_info)):
         archive_folder = f"archive/{stanza}/{archive['id']}"
-        # Without the history a wrong backup may be tried, which pgBackRest then refuses.
+        # An error is harmless here. Without the history an unsuitable backup may be tried, but pgBackRest refuses it.
         with suppress(HostError):
             write_times = list_folders(config_path, stanza, number, [archive_folder])
-            name = f"{timeline:08X}.history" if timeline else max(filter(HISTORY.fullmatch, write_times), default="")
+            latest_name = max(filter(HISTORY_FILE_NAME.fullmatch, write_times), default="")
+            name = f"{timeline:08X}.history" if timeline else latest_name
             if name in write_times:
                 text = pgbackrest(config_path, stanza, f"--repo={number}", "repo-get", f"{archive_folder}/{name}")
                 return TimelineHistory(timeline_of(name), text, inf if timeline else write_times[name])
@@ -329,7 +331,7 @@ def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = F
     if other_folder:
         other_infos, other_errors = repositories_with_backups(stanza, config_for_site_folder(other_folder))
         refuse_outdated(
-            last_backup_s(infos), last_backup_s(other_infos), other_folder, () if is_unknown else other_errors
+            last_backup_at(infos), last_backup_at(other_infos), other_folder, () if is_unknown else other_errors
         )
     if is_unknown:
         raise HostError("; ".join(errors))
@@ -340,10 +342,10 @@ def repositories_with_backups(stanza: str, config_path: Path) -> tuple[dict[int,
     """Return the info of the repositories that have a backup, and the errors of those whose state is unknown."""
     infos, errors = query_repositories(stanza, read_repo_numbers(config_path), config_path)
     healthy_infos = {number: entry for number, entry in infos.items() if entry["status"]["code"] == 0}
-    return healthy_infos, errors + unreadable_errors(infos)
+    return healthy_infos, errors + unreadable_repository_errors(infos)
 
 
-def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
+def unreadable_repository_errors(infos: Mapping[int, Info]) -> list[str]:
     """Return the errors of the repositories whose `query_info` does not show whether they have backups."""
     return [
         f"{location_of(number)}: {no_backup_reason([stanza_info])}"
@@ -353,7 +355,7 @@ def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
 
 
 def archive_end(data_dir: str) -> dict[str, object]:
-    """Return the newest archived segment, a restore_command, and the errors of unreadable repositories."""
+    """Return the newest archived segment, a restore_command, and unreadable repositories' errors ("silent")."""
     stanza = stanza_of(data_dir)
     infos, errors = repositories_with_backups(stanza, DATABASE_CONFIG)
     segment = max(
@@ -375,7 +377,7 @@ def timelines_in(data_dir: str, folder: str) -> list[int]:
     return sorted({timeline_of(name) for name in names if SEGMENT_FOLDER.fullmatch(name)})
 
 
-def last_backup_s(infos: Mapping[int, Info]) -> float:
+def last_backup_at(infos: Mapping[int, Info]) -> float:
     """Return the Unix time at which the newest backup in these repositories ended; 0 if there is none."""
     return max((newest_backup_end(current_backups([stanza_info])) for stanza_info in infos.values()), default=0.0)
 

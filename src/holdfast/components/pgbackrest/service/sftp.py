@@ -13,13 +13,15 @@ from typing import IO
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 
-# Types of packets, and status codes (draft-ietf-secsh-filexfer-02).
+# The protocol's packet types (see draft-ietf-secsh-filexfer-02).
 INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
+# The codes in a STATUS packet.
 OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
 # Flags that say which attributes an entry has. The size, owner and permissions come before the times and are
 # skipped. SKIPPED_ATTRIBUTES maps their flags to their lengths in bytes.
-SKIPPED_ATTRIBUTES, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
+SKIPPED_ATTRIBUTES = {0x1: 8, 0x2: 8, 0x4: 4}
+TIMES, EXTENDED = 0x8, 0x80000000
 # Text that a login shell prints would be misread as the length of a huge packet, so the length is limited.
 MAX_PACKET_BYTES = 1 << 24
 SSH_OPTIONS = (
@@ -70,7 +72,8 @@ class SftpSession:
         self._requests.write(_prefix_length(packet))
         self._requests.flush()
         reply = BytesIO(_read_string(self._replies))
-        if struct.unpack(">BI", reply.read(5))[0] != STATUS:
+        reply_type, _reply_number = struct.unpack(">BI", reply.read(5))
+        if reply_type != STATUS:
             return reply
         if _read_uint32(reply) not in (OK, END_OF_FILE, NO_SUCH_FILE):
             raise HostError(

@@ -1,8 +1,8 @@
-"""Choose the member that a backup reads from. A member that is marked as corrupt is the last choice.
+"""Choose the database server (*member*) that a backup reads from. A member marked as corrupt is the last choice.
 
-The marker is the file DATA_DIRECTORY.corrupt beside a member's data directory. A repository host reads and writes it
-over pgBackRest's own connection. To do so, it runs pgBackRest's `repo-*` commands, and treats the parent of the data
-directory as the repository.
+The marker is the file DATA_DIRECTORY.corrupt beside a member's data directory. The host that makes the backup
+reads and writes this file over pgBackRest's own connection. It does so with the commands `repo-ls` and `repo-put`,
+by passing the parent of the member's data directory as if that were a repository.
 """
 
 import re
@@ -31,7 +31,7 @@ PAGE_ERROR = re.compile(
 
 
 def reachable_sources(stanza: str) -> list[Source]:
-    """Return the members of a database, except unreachable ones, for which pgBackRest would wait minutes."""
+    """Return the reachable members of a database. pgBackRest would wait minutes for an unreachable member."""
     sources = dict[str, dict[str, str]]()
     for name, value in read_config(REPOSITORY_CONFIG)[stanza].items():
         prefix, _, option = name.partition("-")
@@ -49,7 +49,7 @@ def _is_reachable(source: Source) -> bool:
 
 
 def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
-    """Write a copy of `REPOSITORY_CONFIG` to ``path``, in which the database has only the members ``sources``.
+    """Write a copy of `REPOSITORY_CONFIG` to ``path``. The copy lists only ``sources`` as the database's members.
 
     pgBackRest reads from the first replica among them.
     """
@@ -73,9 +73,10 @@ def is_known_uncorrupted(stanza: str, source: Source) -> bool:
 def mark_corrupt_sources(stanza: str, sources: Sequence[Source], backup_output: str) -> str:
     """Mark a member as corrupt if the backup found damaged pages in its files.
 
-    Returns a description with the hosts and the first files, or "" if the output names none.
+    Returns a message that names each such host and up to three of its damaged files; "" if nothing is damaged.
     """
-    page_errors, findings = PAGE_ERROR.findall(backup_output), []
+    page_errors = PAGE_ERROR.findall(backup_output)
+    findings = []
     for source in sources:
         if paths := [path for host, path in page_errors if host == source.get("host", "")]:
             finding = f"damaged pages on host {source.get('host', socket.gethostname())} in {', '.join(paths[:3])}"

@@ -17,7 +17,9 @@ from holdfast.host.waiting import FOREVER, polls
 from . import sftp
 from .engine import CONFIG_FOLDER, DATABASE_CONFIG, QUERY_TIMEOUT_S, SPOOL, is_leader, pgbackrest, read_config
 
-SEGMENT, MAX_SEGMENT_NAME = re.compile("[0-9A-F]{24}"), "F" * 24
+# A segment's name has three parts of 8 hexadecimal digits: the timeline, the logical file, and the segment number.
+SEGMENT = re.compile("[0-9A-F]{24}")
+MAX_SEGMENT_NAME = "F" * 24
 # The path of a segment in an archive is ARCHIVE_ID/SEGMENT_FOLDER/STORED_SEGMENT. The same folders also hold backup
 # labels, partial segments, and files that are still being written.
 ARCHIVE_ID, SEGMENT_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
@@ -31,8 +33,8 @@ REFILL_INTERVAL_S = 10
 def set_archive_writable(repository: Path, *, is_writable: bool) -> None:
     """Make the WAL archives of a local repository writable or read-only. pgBackRest has no option for that."""
     mode = 0o750 if is_writable else 0o550
-    # Folders may vanish as backups expire. An archive's own folder is changed last, so if it has the right mode, all
-    # its subfolders have that mode too.
+    # Folders may vanish as backups expire. An archive's top folder is changed after its subfolders, so an archive
+    # whose top folder already has the right mode can be skipped.
     with suppress(FileNotFoundError):
         for archive in repository.glob("archive/*/[0-9]*-*"):
             if stat.S_IMODE(archive.stat().st_mode) != mode:
@@ -46,7 +48,7 @@ def refill_repositories() -> None:
     for _ in polls(FOREVER, REFILL_INTERVAL_S):
         for marker in sorted(MISSED_FOLDER.iterdir()):
             try:
-                archive_again(marker, marker.stem, int(marker.suffix[1:]))
+                archive_again(marker, stanza=marker.stem, repo_number=int(marker.suffix.removeprefix(".")))
             except HostError as error:
                 print(f"{marker.name}: {error}", flush=True)
         if not any(MISSED_FOLDER.iterdir()):
@@ -77,7 +79,10 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
 
 
 def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Path]:
-    """Return the ".done" paths of the WAL files that a repository lacks, and that are not queued for archiving."""
+    """Find the WAL files that a repository lacks, and that are not queued for archiving.
+
+    Returns the path of each file's status file, archive_status/NAME.done, whether or not that exists.
+    """
     done_files = [wal_folder / f"archive_status/{name}.done" for name in find_unqueued_segments(wal_folder)]
     # Query the repository even if there are no ".done" files, to verify that it answers.
     first_segment = done_files[0].stem if done_files else MAX_SEGMENT_NAME
@@ -91,8 +96,9 @@ def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Pa
 def find_unqueued_segments(wal_folder: Path) -> list[str]:
     """Return the names of the complete segments that the server does not intend to archive, in WAL order.
 
-    These are the segments that count as archived, and those that have lost their status. PostgreSQL does not flush a
-    ".ready" file, so a power cut can erase it, and the server writes it again only before it removes the segment.
+    These are the segments with a ".done" status file, and the segments without any status file. A status file can be
+    lost in a power cut, because PostgreSQL does not flush it. The server recreates the file only much later, when it
+    is about to remove the segment.
     """
     statuses = {path.stem: path.suffix for path in wal_folder.glob("archive_status/*")}
     # Segments after a timeline's last status file are still being written, or are preallocated.
@@ -118,9 +124,9 @@ def history_status_files(wal_folder: Path) -> list[Path]:
 
 
 def current_archive(config_path: Path, stanza: str, repo_number: int) -> list[str]:
-    """Return the folder of a database's current WAL archive, as a list of at most one. Raises HostError."""
+    """Return a list with the folder of a database's current WAL archive; [] if there is none. Raises HostError."""
     names = filter(ARCHIVE_ID.fullmatch, list_folders(config_path, stanza, repo_number, [f"archive/{stanza}"]))
-    # A recreated database starts a new folder: 17-2 after 17-1.
+    # A database that is recreated gets a new folder, such as 17-2 after 17-1. The last folder is the current one.
     return [f"archive/{stanza}/{name}" for name in sorted(names, key=archive_sort_key)[-1:]]
 
 
@@ -177,7 +183,11 @@ def find_gaps(names: Iterable[str]) -> list[tuple[str, str]]:
 
 
 def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
-    """Return whether two segments have no gap between them. A new timeline may fork anywhere on the previous one."""
+    """Return whether two segments have no gap between them.
+
+    If the later segment is on a new timeline, it may also have an earlier position, because a timeline can fork
+    from any point of its parent.
+    """
     timeline, logical_file, segment = parse_segment_name(earlier_segment)
     later_timeline, *later_position = parse_segment_name(later_segment)
     successors = [[logical_file, segment + 1]]
