@@ -15,7 +15,7 @@ SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
 
 
 def build(context: Context) -> tuple[Part, ...]:
-    """Return a host's certificates, the CA file that its clients need, and the daily renewal."""
+    """Return a host's certificates, the CA files that verify certificates, and the timer for daily renewal."""
     host_certificates = (
         host_certificate(context.host),
         *(host_certificate(context.host, purpose) for purpose in context.identities),

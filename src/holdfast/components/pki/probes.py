@@ -10,14 +10,16 @@ from holdfast.model.probes import Probe, own_collector
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe for the expiry of the host's certificates and of the CA."""
-    # Other components hold copies of these certificates, which the probe does not check. An apply renews the copies
-    # only once this probe is healthy. If the probe checked them, an expired copy could never be renewed.
-    own_file, *purpose_files = (
-        f"{CERTIFICATES_DIR}/{host_certificate(context.host, purpose).name}.pem"
-        for purpose in ("", *context.identities)
-    )
+
+    def certificate_path(purpose: str) -> str:
+        return f"{CERTIFICATES_DIR}/{host_certificate(context.host, purpose).name}.pem"
+
+    # Other components hold copies of these certificates. The probe must not check the copies: `holdfast apply` renews
+    # them only after this probe is healthy, so an expired copy would block its own renewal.
+    host_file = certificate_path(purpose="")
+    purpose_files = [certificate_path(purpose) for purpose in context.identities]
     collector = own_collector(
-        __package__, required=(own_file, CA_FILE), optional=purpose_files, failure_file=f"{CERTIFICATES_DIR}/failure"
+        __package__, required=(host_file, CA_FILE), optional=purpose_files, failure_file=f"{CERTIFICATES_DIR}/failure"
     )
     reader = partial(read_certificates, authority=CA_FILE, folder=CERTIFICATES_DIR, unit=SERVICE)
     return (Probe("certificates", collector, reader, units=(SERVICE,)),)

@@ -2,8 +2,8 @@
 
 Each certificate has its own issuing CA, which can sign only for that certificate's names.
 
-The ledger is the host's record of what an apply has written. It lists the files that contain a copy of each
-certificate. After a renewal, these files are rewritten, and the units that read them are reloaded.
+The *ledger* is the host's record of the files that `holdfast apply` has written. It lists the files that contain
+a copy of each certificate. After a renewal, these files are rewritten, and the units that read them are reloaded.
 """
 
 import grp
@@ -43,7 +43,8 @@ commonName = supplied
 subjectKeyIdentifier = hash
 authorityKeyIdentifier = keyid:always
 """
-# A file of the design, as an apply wrote it into the ledger.
+# The ledger's description of a file: its path, owner and mode, the unit that reads it, and its content, in which a
+# placeholder @@NAME@@ stands for each certificate.
 FilePart = dict[str, Any]
 
 
@@ -95,12 +96,12 @@ def render_content(part: FilePart) -> str:
 
 
 def certificate_files(ledger: Ledger) -> list[FilePart]:
-    """Return all files that hold certificates, as recorded in the ledger by an apply."""
+    """Return the ledger's descriptions of all files that hold certificates. Only those files have a "part" key."""
     return [entry["part"] for entry in ledger["files"].values() if "part" in entry]
 
 
 def outdated_files(ledger: Ledger) -> list[FilePart]:
-    """Return the files that hold an older certificate. Files changed by someone else are left to an apply."""
+    """Return the files that hold an older certificate, except files that someone else has edited."""
     return [part for part in certificate_files(ledger) if is_outdated(part, ledger["files"][part["path"]]["sha256"])]
 
 
@@ -111,8 +112,10 @@ def is_outdated(part: FilePart, recorded_digest: str) -> bool:
         return False
     matches_ledger = actual_digest == recorded_digest
     has_current_content = actual_digest == text_digest(render_content(part))
-    # If both are true, nothing is left to do. If neither is, someone else has changed the file, and it is left alone.
-    return matches_ledger != has_current_content
+    # A file for which both are false was edited by someone else, and is left alone.
+    needs_rewrite = matches_ledger and not has_current_content
+    needs_ledger_update = has_current_content and not matches_ledger
+    return needs_rewrite or needs_ledger_update
 
 
 def pending_reloads(ledger: Ledger) -> list[str]:
