@@ -1,4 +1,4 @@
-"""The roles that a database server should have, and the query that detects drift from the design."""
+"""The roles that a database server should have, and the query that detects manual changes (*drift*)."""
 
 from holdfast.components.postgres.defaults import list_measured_parameters, max_connections
 from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in_role
@@ -32,8 +32,8 @@ def list_roles(context: Context) -> list[dict[str, object]]:
     }
     roles = []
     for name, fields in fields_by_role.items():
-        database = {"database": name} if name in owners else {}
-        roles.append({"name": name, "password": value_mark(f"{secret_prefix}/{name}"), **database, **fields})
+        database_field = {"database": name} if name in owners else {}
+        roles.append({"name": name, "password": value_mark(f"{secret_prefix}/{name}"), **database_field, **fields})
         if context.spec.rotation.overlaps:
             password = value_mark(new_value_name(f"{secret_prefix}/{name}"))
             roles.append({"name": stand_in_role(name), "password": password, "acts_as": name, **fields})
@@ -41,9 +41,10 @@ def list_roles(context: Context) -> list[dict[str, object]]:
 
 
 def render_drift_query(context: Context) -> str:
-    """Return a WITH clause that lists the manual changes of settings and roles, for the probe and for `apply`.
+    """Return a WITH clause that lists the settings and roles that were changed by hand.
 
-    It defines ``drift (kind, what, fix)``: the kind of each change, its description, and the SQL that undoes it.
+    The clause defines the table ``drift (kind, what, fix)``: the kind of each change, its description, and the SQL
+    that undoes it. The health probe reports these changes, and `holdfast apply` undoes them.
     """
     return render(
         __package__,

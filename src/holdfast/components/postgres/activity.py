@@ -22,7 +22,9 @@ _WAIT_DESCRIPTIONS = {
     "Timeout": "a sleep that it requested",
 }
 REPLICATION_WAIT = "a replica to flush the commit"
-# The values and comments of a statement, which may be cut off. Where the end of one is in doubt, it takes the rest.
+# Matches the literals and comments in a statement, so that they can be redacted. The statement may be truncated. If
+# it is unclear where a literal or comment ends, the match extends to the end of the statement. The group "name"
+# matches a quoted identifier, which is not redacted.
 LITERAL = re.compile(
     r"""(?P<name>"[^"]*")
     | '[^']*(?:(?<=\\)'.*|'|\Z)                      # a backslash escapes the quote in some strings only
@@ -48,7 +50,10 @@ def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
         (redact_statement(session["statement"], LITERAL), describe_wait(f"{session['type']}:{session['event']}"))
         for session in sessions
     )
-    return tuple(Activity(*key, count / sample_count) for key, count in counts.most_common())
+    return tuple(
+        Activity(statement, waits_for, sessions=count / sample_count)
+        for (statement, waits_for), count in counts.most_common()
+    )
 
 
 def describe_wait(wait_event: str) -> str:

@@ -3,7 +3,7 @@
 from holdfast.model.alert import Alert, alerts_for_two_sites
 from holdfast.model.spec import Durability, Layer, Spec
 
-# If a member dies while Prometheus restarts, Prometheus still returns the member's last samples for five minutes.
+# If a database server dies while Prometheus restarts, Prometheus returns that server's last samples for five minutes.
 # Multiplying by `up` turns those samples into 0.
 _ONLY_IF_UP = "* on (job, host) up"
 WITHOUT_LEADER = Alert(
@@ -25,7 +25,7 @@ WITHOUT_STANDBY = Alert(
 
 
 def alerts(spec: Spec, layer: Layer) -> tuple[Alert, ...]:
-    """Return a database's alerts. The standby alert applies only if the design has a synchronous replica."""
+    """Return a database's alerts. The standby alert applies only if replication is meant to be synchronous."""
     is_synchronous = len(layer.hosts) > 1 and spec.promises.durability is not Durability.PERFORMANCE
     layer_alerts = (WITHOUT_LEADER, WITHOUT_STANDBY) if is_synchronous else (WITHOUT_LEADER,)
     return alerts_for_two_sites(layer_alerts) if spec.sites else layer_alerts

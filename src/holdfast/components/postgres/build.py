@@ -1,10 +1,11 @@
-"""Declare the offers and needs of a database member, and build its files, units and steps.
+"""Build the packages, files, systemd units and setup steps (together: *parts*) of a database member.
 
-The *dcs* is Patroni's distributed configuration store.
+A *member* is PostgreSQL with Patroni on one host. The *dcs* is Patroni's distributed configuration store.
 """
 
 import json
 from base64 import b64encode
+from collections.abc import Sequence
 from typing import Any
 
 from holdfast.components.postgres.accounts import list_accounts, list_roles, render_drift_query
@@ -64,7 +65,7 @@ SCRIPTS = ("check", "clone", "login", "rewind", "promoted")
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Declare the ``sql`` offer, the need for a ``dcs``, and the peer ports for replication and Patroni's API."""
+    """Declare the services that a member offers and needs, and the ports on which members connect to each other."""
     names, options = names_of(spec, layer), PostgresOptions.of(layer)
     return Declaration(
         offers=offers(names, options, alerts(spec, layer), has_several_databases=len(spec.of_kind(layer.kind)) > 1),
@@ -132,8 +133,8 @@ def _verify_command(context: Context) -> tuple[str, ...]:
 
 def _packages(context: Context) -> tuple[Package, ...]:
     names = own_names(context)
-    # The dcs client is installed explicitly, because Debian's package of Patroni only recommends it. The unit
-    # loads Patroni and the client at startup, so an update of either restarts it.
+    # The dcs client is installed explicitly, because Debian's package of Patroni only recommends it. Both packages
+    # are tied to Patroni's unit, so that an update of either restarts Patroni.
     python_packages = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
     extensions = resolve_dependencies(PostgresOptions.of(context.layer).extensions, names.version)
     package_names = [f"postgresql-{names.version}", f"postgresql-client-{names.version}"]
@@ -208,8 +209,8 @@ def _guard_parts(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, or nothing if the database has only one member."""
     names = own_names(context)
     service = render(__package__, "guard.service.j2", layer=context.layer.name, command=names.program("guard"))
-    # The guard restarts when its code changes, but not when the facts change, because it rereads them. Needless
-    # restarts would force `apply` to change one member at a time.
+    # The digest file makes the guard restart when its code changes. A change of the facts file needs no restart,
+    # because the guard rereads that file. Needless restarts would force `apply` to change one member at a time.
     digest_file = code_digest_file(names.guard_unit, "postgres guard")
     return (digest_file, *running_unit(names.guard_unit, service)) if len(context.peers) > 1 else ()
 
@@ -253,14 +254,15 @@ def _pre_promote_script(context: Context) -> File:
 
 
 def _archive_terms(context: Context) -> ArchiveTerms | None:
-    """Return the terms of this member's WAL archive; None without one."""
+    """Return the commands for storing and fetching this member's WAL; None if there is no WAL archive."""
     return next((binding.offer.terms for binding in context.bindings_of(ArchiveTerms)), None)
 
 
 def _configuration_parts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
-    # Count the hosts of both sites: a standby needs at least as many WAL senders as the server that it follows.
+    # max_wal_senders is derived from the number of hosts, and a standby must not set it lower than its primary. So
+    # the hosts of both sites are counted, which gives both sites the same value.
     host_count = len(context.peers) + len(other_site_peers(context))
     dynamic_config = dynamic_configuration(durability, options, host_count, names.tls, _archive_terms(context))
     dynamic_config |= SLOTS if context.spec.sites else {}
@@ -356,12 +358,17 @@ def _client_addresses(context: Context) -> list[str]:
 def _extension_parts(context: Context) -> tuple[Part, ...]:
     """Return the file that lists the extensions, and the step that creates them; nothing if there are none."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
+
+    def list_databases(extension_name: str) -> Sequence[str]:
+        # pg_cron can exist in only one database. Other extensions go into every application's database.
+        if extension_name == CRON:
+            return [escape_marks(str(options.parameters[CRON_DATABASE]))]
+        return list_accounts(context)
+
     extensions = [
         {
             "name": extension.name,
-            "databases": [escape_marks(str(options.parameters[CRON_DATABASE]))]
-            if extension.name == CRON
-            else list_accounts(context),
+            "databases": list_databases(extension.name),
             "by_owner": extension.owner_can_create,
             "is_preloaded": extension.is_preloaded,
         }

@@ -21,7 +21,7 @@ from holdfast.model.terms import ArchiveTerms
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
 # Small WAL segments shorten a failover. A new leader starts a new segment (see templates/promoted.sh.j2), and its
-# first commit waits until a replica has the rest of the old one. With the usual 16 MB, that took a second.
+# first commit waits until a replica has the rest of the old segment. With the usual 16 MB, that took a second.
 SEGMENT_MB = 2
 # The on-disk format of a new database.
 INITDB_FORMAT = (
@@ -35,10 +35,10 @@ INITDB_FORMAT = (
 )
 INITDB = (*INITDB_FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
 
-SLOT_LIMIT = "max_slot_wal_keep_size"
+SLOT_WAL_LIMIT = "max_slot_wal_keep_size"
 # Each member derives these parameters from its own disk and memory (service/sizing.py).
 _MEASURED_PARAMETERS = (
-    SLOT_LIMIT,
+    SLOT_WAL_LIMIT,
     "temp_file_limit",
     "max_wal_size",
     "effective_cache_size",
@@ -69,7 +69,7 @@ _PARAMETERS: Mapping[str, str] = {
     "wal_keep_size": "512MB",
     # The leader retains at most this much WAL for an absent replica. The timer postgres-upkeep later replaces this
     # value with one that suits the disk.
-    SLOT_LIMIT: "1GB",
+    SLOT_WAL_LIMIT: "1GB",
     "wal_log_hints": "on",
     # This keeps a vacuum on the leader from cancelling queries on the replicas.
     "hot_standby_feedback": "on",
@@ -126,7 +126,7 @@ def dynamic_configuration(
         "failsafe_mode": True,
         "maximum_lag_on_failover": 1048576,
         **_synchronous_settings(durability, options),
-        # Patroni drops the slots that it does not know.
+        # Patroni drops unknown replication slots, so it must be told to keep those of logical replication.
         **({"ignore_slots": [{"type": "logical", "plugin": "pgoutput"}]} if can_be_followed(options) else {}),
         "postgresql": {
             "use_pg_rewind": True,
@@ -174,7 +174,7 @@ def list_measured_parameters(options: PostgresOptions) -> list[str]:
 
 
 def can_be_followed(options: PostgresOptions) -> bool:
-    """Return whether the cluster file lets another cluster follow this one, for a live import."""
+    """Return whether another cluster can import this database by logical replication, which depends on wal_level."""
     return _merge_parameters(options, host_count=0, tls_dir="", archive=None)["wal_level"].lower() == "logical"
 
 
@@ -195,7 +195,7 @@ def list_staging_settings(options: PostgresOptions) -> list[str]:
 
 
 def split_by_restart(config: Mapping[str, Any], version: int) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Split the dynamic configuration into the parameters that need a restart, and everything else."""
+    """Split the dynamic configuration in two: the parameters that need a restart, and everything else."""
     parameters = config["postgresql"]["parameters"]
     restart_parameters = {name: value for name, value in parameters.items() if needs_restart(name, version)}
     reload_parameters = {name: value for name, value in parameters.items() if name not in restart_parameters}

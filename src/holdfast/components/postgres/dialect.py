@@ -1,4 +1,4 @@
-"""The SQL that the drill clients use with PostgreSQL."""
+"""The SQL that test clients run on PostgreSQL during a drill, which is a test that injects a fault under load."""
 
 from holdfast.model.sql import SqlDialect
 

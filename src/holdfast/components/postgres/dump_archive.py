@@ -81,7 +81,11 @@ class _ArchiveReader:
         self._int_bytes, self._offset_bytes, archive_format = self.read_byte(), self.read_byte(), self.read_byte()
         if not _OLDEST_VERSION <= version <= _NEWEST_VERSION or archive_format != _CUSTOM_FORMAT:
             raise DumpError("this archive has an unknown format: make the dump with pg_dump --format=plain")
-        compression = self.read_byte() if version >= (1, 15) else (_GZIP if self.read_int() else _UNCOMPRESSED)
+        if version >= (1, 15):
+            compression = self.read_byte()
+        else:
+            gzip_level = self.read_int()
+            compression = _GZIP if gzip_level else _UNCOMPRESSED
         if compression not in (_UNCOMPRESSED, _GZIP):
             raise DumpError(
                 "the archive is compressed by lz4 or zstd: make the dump with pg_dump -Fc --compress=gzip"

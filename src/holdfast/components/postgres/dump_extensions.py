@@ -7,7 +7,8 @@ from holdfast.components.postgres.extensions import catalogue
 from holdfast.components.postgres.versions import VERSIONS
 from holdfast.model.debian import STABLE
 
-# The rules for dumps do not know the target's version. The extensions that come with the server hardly differ.
+# The PostgreSQL version of the target is not known while a dump is read, so that of Debian stable is assumed. The
+# extensions that are bundled with PostgreSQL hardly differ between versions.
 _VERSION = VERSIONS[STABLE]
 _CREATE = re.compile(
     rb'CREATE\s+EXTENSION\s+(?:IF\s+NOT\s+EXISTS\s+)?"?([\w-]+)"?(?:\s+WITH)?(?:\s+SCHEMA\s+"?([\w$-]+))?',
@@ -15,8 +16,8 @@ _CREATE = re.compile(
 )
 _FILLED_RELATION = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
 
-# A trial import loads a dump into a separate database. pg_cron can exist in only one database, so a trial skips
-# the extension and its tables.
+# A trial import tests a dump by loading it into a temporary database. pg_cron can exist in only one database, so a
+# trial import skips that extension and its tables.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
 # The name and schema of every extension.
 EXTENSION_SCHEMAS_QUERY = """
@@ -48,7 +49,7 @@ def parse_created_extension(statement: bytes) -> tuple[str, str]:
 
 
 def parse_filled_relation(statement: bytes) -> str:
-    """Return the table or sequence that a statement of pg_dump fills; "" for another statement."""
+    """Return the table or sequence that a COPY, INSERT or setval() writes to; "" for any other statement."""
     match = _FILLED_RELATION.match(statement)
     return match[1].decode(errors="replace") if match else ""
 

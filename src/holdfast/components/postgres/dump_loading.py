@@ -1,4 +1,7 @@
-"""Load a PostgreSQL dump into a running database in one transaction, so that it arrives completely or not at all."""
+"""Load a PostgreSQL dump into a running database in one transaction, so that it arrives completely or not at all.
+
+A function that returns a `SqlScript` is a generator: it yields each query, and the caller sends back the answer.
+"""
 
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -31,7 +34,7 @@ from holdfast.model.dump import (
     batch_inserts,
 )
 
-# The server's timeouts for forgotten sessions must not interrupt a load.
+# The server's timeouts are switched off, because they must not interrupt a long load.
 _BEGIN = """
 SET client_encoding = 'UTF8'; SET idle_in_transaction_session_timeout = 0; SET statement_timeout = 0;
 SET lock_timeout = 0; SET search_path = public; BEGIN
@@ -52,7 +55,7 @@ _SCHEMAS_QUERY = (
 # With ``replace``, `load_dump` renames the existing schemas with this suffix, and drops them when it commits.
 _FORMER_SUFFIX = " before the import"
 # Matches a COPY statement without strings or comments. In such a statement, a semicolon can only be part of a quoted
-# name.
+# name, and so cannot start a second statement.
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
 # Matches the \restrict line at the start of a dump. That line disables psql's meta-commands.
 _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
@@ -71,6 +74,7 @@ def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Scan a dump and return a summary of its contents. Raises DumpError."""
     translator = DumpTranslator()
     for statement in translator.translate(chunks):
+        # The translator counts the rows as they are consumed.
         for _ in statement.rows or ():
             pass
     sort_order_note = "text is sorted by code point (Z before a) unless it has a collation"
@@ -84,7 +88,7 @@ def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
 
 
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
-    """Return the number of rows in each table, without those of its child tables; None if the server refuses."""
+    """Return the number of rows in each table, excluding child tables. A count is None if its query fails."""
     counts: dict[str, int | None] = {}
     # In an extension's table, count only the rows that a dump contains. A dump omits the extension's built-in rows.
     config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
@@ -93,7 +97,7 @@ def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, i
     for table in (name for name in tables if name not in skipped_names):
         # The table's name comes from the dump. It is safe here, because it has matched a pattern for identifiers.
         query = f"SELECT count(*) FROM ONLY {table} {row_filters.get(table, '')}".rstrip()  # noqa: S608
-        # A refusal must not end the transaction of the load.
+        # The savepoint keeps a failed query from aborting the transaction in which the dump was loaded.
         yield _query("SAVEPOINT counted")
         rows = yield Query(query.encode(), may_fail=True)
         yield _query("ROLLBACK TO counted; RELEASE counted")
@@ -164,9 +168,11 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
 def _skip_statements(skipped_names: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
     """Yield the statements, except those that fill a table or create an extension in ``skipped_names``."""
     for statement in statements:
-        if (parse_filled_relation(statement.text) or parse_created_extension(statement.text)[0]) not in skipped_names:
+        object_name = parse_filled_relation(statement.text) or parse_created_extension(statement.text)[0]
+        if object_name not in skipped_names:
             yield statement
         else:
+            # The rows of a COPY must be consumed before the next statement can be read.
             for _ in statement.rows or ():
                 pass
 
@@ -198,7 +204,7 @@ def _commit_load(former_schemas: Iterable[str], refusals: Iterable[str]) -> SqlS
 def _drop_extensions() -> SqlScript[tuple[str, ...]]:
     """Drop the application's own extensions, and return their names.
 
-    Unlike a schema, an extension cannot be set aside until the commit, because a database can hold it only once.
+    Unlike a schema, an extension cannot be renamed to make way for the dump's version, so it is dropped at once.
     Sessions that use these extensions are blocked until the load ends.
     """
     extensions = yield from _fetch_names(REPLACEABLE_EXTENSIONS_QUERY)
@@ -226,7 +232,11 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
 
 
 def _names_to_skip(config_tables: Rows, database: str) -> set[str]:
-    """Return the names that a load skips: extensions' read-only tables, and in a trial import `CRON_OBJECTS`."""
+    """Return the names of the objects that a load skips.
+
+    These are the read-only tables of extensions. A trial import, which only tests a dump in a temporary database,
+    also skips `CRON_OBJECTS`.
+    """
     tables = {table for table, _, is_writable, _ in config_tables if not is_writable}
     return tables | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else tables
 

@@ -27,7 +27,7 @@ _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # The psql meta-commands that pg_dump writes. `\connect` is handled separately; all others make the import fail.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
 # The comments with which a dump begins and ends. In the output of pg_dumpall, such pairs are nested.
-_MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
+_BOUNDARY_COMMENT = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
 # Statements that are left out, each with the description that the user sees. Privileges are not imported, because the
 # application owns everything. Server-wide objects are not imported either.
@@ -93,9 +93,9 @@ class DumpTranslator:
         """Yield the statements to run. Raises DumpError if the dump is truncated or has more than one database."""
         nesting_depth, is_complete = 0, False
         for statement in split_statements(as_text(chunks)):
-            if marker := _MARKER.fullmatch(statement.text):
-                nesting_depth += -1 if marker["end"] else 1
-                is_complete = bool(marker["end"]) and nesting_depth <= 0
+            if boundary := _BOUNDARY_COMMENT.fullmatch(statement.text):
+                nesting_depth += -1 if boundary["end"] else 1
+                is_complete = bool(boundary["end"]) and nesting_depth <= 0
             elif statement.text.startswith(b"\\"):
                 self._check_meta_command(statement)
             elif not statement.text.startswith(b"--"):
@@ -144,14 +144,20 @@ class DumpTranslator:
 
     def _qualify(self, name: bytes) -> str:
         unquoted_parts = re.sub(rb'"(?:[^"]|"")+"', b"", name)
-        return _decode(name if b"." in unquoted_parts else (self._schema_prefix or b"public.") + name)
+        if b"." in unquoted_parts:
+            return _decode(name)
+        schema_prefix = self._schema_prefix or b"public."
+        return _decode(schema_prefix + name)
 
     def _count_statement_rows(self, statement: Statement, name: bytes) -> Statement:
         table = self._qualify(name)
         if statement.rows is not None:
             return Statement(statement.text, statement.line, self._count_copy_rows(table, statement.rows))
         is_insert = statement.text[:6].upper() == b"INSERT"
-        row_count = len(_BETWEEN_ROWS.findall(_STRING.sub(b"", statement.text))) + 1 if is_insert else 0
+        row_count = 0
+        if is_insert:
+            text_without_strings = _STRING.sub(b"", statement.text)
+            row_count = len(_BETWEEN_ROWS.findall(text_without_strings)) + 1
         self.contents.add_rows(table, row_count)
         return statement
 

@@ -1,4 +1,4 @@
-"""Queries for emptying a database before an import. Servers use them too, for a live import."""
+"""Queries that empty a database before an import, whether from a dump or by replication from a running server."""
 
 # The schemas that cannot be dropped without dropping an extension.
 EXTENSION_OWNED_SCHEMAS_QUERY = """

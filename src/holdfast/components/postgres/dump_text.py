@@ -43,8 +43,9 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
             dump.take_to(dump.find_end(b"*/", 2))
         else:
             statement = dump.take_to(_statement_length(dump))
-            dump.take(1)
+            dump.take(1)  # the semicolon
             if _COPY_FROM_STDIN.match(statement[:10_000]):
+                # The rows begin on the next line.
                 dump.take_line()
                 dump.take(1)
                 yield Statement(statement, line, _read_copy_rows(dump))
@@ -60,11 +61,13 @@ def _statement_length(dump: DumpBuffer) -> int:
         if len(dump) - offset < _TAG_BYTES and dump.read_more():
             continue
         lookahead = dump.buffer[dump.position + offset : dump.position + offset + _TAG_BYTES]
+        # `_PLAIN` stops at a quote if the closing quote has not been read yet. It is retried with more data.
+        is_at_open_quote = lookahead.startswith((b"'", b'"'))
         if lookahead.startswith(b";"):
             if not _is_unfinished(dump.buffer[dump.position : dump.position + offset]):
                 return offset
             offset += 1
-        elif not lookahead or (lookahead[:1] in b"'\"" and not dump.read_more()):
+        elif not lookahead or (is_at_open_quote and not dump.read_more()):
             return -1
         elif lookahead.startswith(b"--"):
             offset = dump.find(b"\n", offset)
@@ -72,7 +75,7 @@ def _statement_length(dump: DumpBuffer) -> int:
             offset = dump.find_end(b"*/", offset + 2)
         elif tag := _DOLLAR_TAG.match(lookahead):
             offset = dump.find_end(tag[0], offset + len(tag[0]))
-        elif lookahead[:1] not in b"'\"":
+        elif not is_at_open_quote:
             offset += 1
         if offset < 0:
             return -1
@@ -96,8 +99,9 @@ def _read_copy_rows(dump: DumpBuffer) -> Iterator[bytes]:
             dump.take_line()
             return
         end = dump.buffer.find(b"\n\\.", dump.position)
-        # The last line may continue in the next chunk.
-        end = end if end >= 0 else dump.buffer.rfind(b"\n", dump.position)
+        if end < 0:
+            # Stop at the last newline, because the line after it may continue in the next chunk.
+            end = dump.buffer.rfind(b"\n", dump.position)
         if end >= 0:
             yield dump.take(end + 1 - dump.position)
         elif not dump.read_more():

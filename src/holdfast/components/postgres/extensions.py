@@ -42,8 +42,8 @@ def catalogue(version: int) -> Mapping[str, Extension]:
     """Return every extension by the name that CREATE EXTENSION takes."""
     rows = [line.split() for line in read_table(__package__, f"extension_catalogue_{version}")]
     superuser_extensions = {name for name, _, creator, *_ in rows if creator != "owner"}
-    # An extension also needs the superuser if one of its dependencies does. The extension may alter that
-    # dependency's types, and only their owner is allowed to.
+    # An extension also needs the superuser if one of its dependencies does. The extension's script may alter the
+    # dependency's types, which belong to the superuser.
     return {
         name: Extension(name, package, superuser_extensions.isdisjoint((name, *dependencies)), tuple(dependencies))
         for name, package, _, *dependencies in rows
@@ -73,7 +73,7 @@ def parameters_for(names: Iterable[str], user_parameters: Mapping[str, str], ver
     if set(needed_libraries) - set(configured_libraries):
         parameters[PRELOAD] = ",".join(dict.fromkeys((*configured_libraries, *needed_libraries)))
     if CRON in needed_libraries:
-        # Otherwise pg_cron connects to localhost, where no member listens.
+        # Without background workers, pg_cron connects to localhost, where the server does not listen.
         parameters["cron.use_background_workers"] = user_parameters.get("cron.use_background_workers", "on")
     return parameters
 

@@ -1,4 +1,4 @@
-"""Faults specific to PostgreSQL: its postmaster, sessions, supervisor, slots, pages and certificates."""
+"""The faults that drills can inject into PostgreSQL's processes, sessions, slots, pages and certificates."""
 
 from holdfast.components.injections import (
     expect_output,
@@ -33,7 +33,7 @@ kill -s "$1" "$pid"
 _SHOW_PROCESS_STATE = """
 pid=$(head -n 1 "$1/postmaster.pid") && sed -n 's/^State:[[:space:]]*//p' "/proc/$pid/status"
 """
-# Kills an application's oldest session, as the OOM killer would. Arguments: a command that prints the PID.
+# Kills an application's oldest session, as the OOM killer would. The arguments are a command that prints its PID.
 _KILL_BACKEND = """
 pid=$("$@") || exit 1
 [ -n "$pid" ] || { echo "no application is connected here" >&2; exit 1; }
@@ -96,7 +96,7 @@ name, page = open(saved_page, "rb").read().split(b"\\n", 1)
 current = open(os.path.join(data, name.decode()), "rb").read(8192)
 print(sum(a != b for a, b in zip(page, current)), "bytes differ in page 0 of", name.decode())
 """
-# Replaces pg_rewind with a script that answers --help and --version, and otherwise fails.
+# Replaces pg_rewind with a script that passes --help and --version to the real program, and otherwise fails.
 _FAILING_REWIND = """
 set -eu
 real="$1.before-drill"
@@ -335,7 +335,7 @@ def _data_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="replica",
             promise=_EXPECT_NO_IMPACT,
             diagnosis="the certificate of PostgreSQL and Patroni on {hosts} has expired",
-            injections=on_each_member(contexts_by_host, _expired_certificate),
+            injections=on_each_member(contexts_by_host, _install_expired_certificate),
             codes=("E6",),
         ),
     )
@@ -344,7 +344,9 @@ def _data_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
 def _break_rewind(context: Context) -> Injection:
     path = f"{own_names(context).bin_dir}/pg_rewind"
     evidence = Evidence((path, "--dry-run"), read_rewind)
-    return swap_file(context.host.name, path, (shell_argv(_FAILING_REWIND, path),), (), evidence)
+    return swap_file(
+        context.host.name, path, (shell_argv(_FAILING_REWIND, path),), after_healing=(), evidence=evidence
+    )
 
 
 def read_rewind(output: Output) -> str:
@@ -357,7 +359,7 @@ def _delete_data(context: Context) -> Injection:
     read_rebuild = expect_output("bootstrap from leader", "Patroni found no data, and rebuilds the member")
     evidence = Evidence(recent_journal_command(names.unit), read_rebuild)
     # Patroni rebuilds the member by itself, so there is nothing to heal.
-    return Injection(context.host.name, (("rm", "-rf", names.data),), (), (evidence,))
+    return Injection(context.host.name, (("rm", "-rf", names.data),), heal=(), evidence=(evidence,))
 
 
 def _corrupt_page(context: Context) -> Injection:
@@ -375,7 +377,7 @@ def read_damage(output: Output) -> str:
     return output.stdout.strip() if output.exit_code == 0 and count.isdigit() and int(count) else ""
 
 
-def _expired_certificate(context: Context) -> Injection:
+def _install_expired_certificate(context: Context) -> Injection:
     names = own_names(context)
     address = f"{context.host.address}:{names.port}"
     files = f"{names.tls}/host.crt", f"{names.tls}/host.key"

@@ -1,4 +1,4 @@
-"""Inspect what holds up requests in PostgreSQL."""
+"""Find out why requests to PostgreSQL are slow or blocked."""
 
 from holdfast.components.database_inspection import DatabaseInspector
 from holdfast.components.postgres.accounts import list_accounts
@@ -12,12 +12,15 @@ from holdfast.model.component import Context
 from holdfast.model.inspection import Inspection
 from holdfast.model.templates import render
 
-# A statement that is held up is skipped, so that the others still answer.
+# The timeouts are short, so that one blocked query of the inspection does not keep its other queries from running.
 _SESSION = f"{SUPERUSER_SESSION} -c statement_timeout=2s -c lock_timeout=200ms"
 
 
 def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of a member. As the superuser's, its session gets one of the reserved connections."""
+    """Return the inspection of one database server.
+
+    The inspection connects as the superuser, so it works even when applications have used up their connections.
+    """
     names = own_names(context)
     inspector = DatabaseInspector(
         engine="PostgreSQL",

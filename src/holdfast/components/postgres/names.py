@@ -10,8 +10,8 @@ from holdfast.model.spec import Layer, Spec
 
 # Each cluster has a folder below this prefix in the dcs, Patroni's distributed configuration store.
 NAMESPACE = "/holdfast/"
-# The name of the default database, and of the role that owns it. Both always exist, for use by clients that the
-# cluster file does not list.
+# The name of the default database, and of the role that owns it. Both always exist, so that clients can use them
+# without being listed in the cluster file.
 ACCOUNT = "app"
 CONFIG_ROOT = "/etc/patroni"
 DATA_ROOT = "/var/lib/postgresql"
@@ -35,7 +35,7 @@ class PostgresNames:
     - ``config_dir``: the folder with the rest of the configuration.
     - ``runtime_name``: the name of the cluster's folder below /run.
     - ``scripts_dir``: the folder of the cluster's shell scripts.
-    - ``evidence_dir``: the folder that keeps a deposed leader's last writes, which a rewind discards.
+    - ``evidence_dir``: the folder in which a former leader's last writes are saved before pg_rewind discards them.
     - ``secret_prefix``: the prefix of the names of the cluster's passwords in the vault.
     """
 
@@ -128,7 +128,7 @@ class PostgresNames:
 
     @property
     def corrupt_marker(self) -> str:
-        """A marker that exists from a checksum failure until the member gets new data."""
+        """A marker that is created after a checksum failure, and removed when the member's data is replaced."""
         return f"{self.data}.corrupt"
 
     @property
@@ -189,8 +189,8 @@ def api_url(context: Context) -> str:
 
 
 def stand_in_role(account: str) -> str:
-    """Return the role that logs in for an account while passwords are rotated.
+    """Return the name of the role that logs in on behalf of an account while passwords are rotated.
 
-    Its name cannot be that of another account, because account names have no hyphen.
+    The name cannot clash with another account's, because account names have no hyphen.
     """
     return f"{account}-rotation"

@@ -1,4 +1,7 @@
-"""A database member's offers: SQL, WAL, metrics, and the terms of early failover."""
+"""The services that a database server offers to other components: SQL, WAL, metrics and early failover.
+
+Each `Offer` has *terms*: the details that another component needs in order to use the service.
+"""
 
 from collections.abc import Mapping
 
@@ -19,7 +22,7 @@ from holdfast.model.terms import Terms
 def offers(
     names: PostgresNames, options: PostgresOptions, alerts: tuple[Alert, ...], *, has_several_databases: bool
 ) -> tuple[Offer[Terms], ...]:
-    """Return a member's offers: how applications, backups, the watcher and the monitoring use the member."""
+    """Return the offers to applications, to backups, to the watcher that triggers failovers, and to monitoring."""
     all_terms = (
         _sql_terms(names, options),
         _wal_terms(names),
@@ -105,7 +108,7 @@ def _failover_terms(names: PostgresNames, *, has_several_databases: bool) -> Fai
         recovery_title=f"{title_prefix}: startup",
         login_program=names.script("login"),
         socket=names.socket,
-        # An SSLRequest. The server answers it with one byte before it checks anything else, and does not log a client
-        # that then disconnects.
+        # An SSLRequest packet is a cheap ping: the server answers with one byte before it checks anything else, and
+        # logs nothing if the client then disconnects.
         ping_hex="0000000804d2162f",
     )

@@ -2,11 +2,14 @@
 
 A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dict. These keys are used here:
 
-- ``to``, ``timeline``, ``at``, ``what``: the recovery target's arguments, timeline, time and description.
-- ``since``, ``until``: when the restore was planned, and when the cluster accepted the restored data.
+- ``to``: the command-line arguments that select the recovery target.
+- ``timeline``, ``at``, ``what``: the recovery target's timeline, time and description.
+- ``since``: when the restore was planned.
+- ``until``: when the cluster accepted the restored data.
 - ``host``: the member on which the data is restored.
 - ``alone``: whether the database has only one member.
-- ``former``, ``before``: the leader before the restore, and its timeline.
+- ``former``: the leader before the restore.
+- ``before``: the timeline before the restore.
 - ``leads``: the member that must become the leader before the others may start.
 - ``given_up``: whether the operator has cancelled the restore.
 """
@@ -53,8 +56,9 @@ def switchover(context: Context, to_host: str) -> Task:
 def rebuild(context: Context) -> tuple[str, ...]:
     """Return the command that makes Patroni clone a member again. It also starts Patroni, if that is stopped."""
     names = own_names(context)
-    quarantine_argv = (*AS_POSTGRES, *names.program("rebuild"), "requested")
-    return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *quarantine_argv)
+    rebuild_argv = (*AS_POSTGRES, *names.program("rebuild"), "requested")
+    # In the script, "$0" is the unit and "$@" is ``rebuild_argv``.
+    return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *rebuild_argv)
 
 
 def reason_to_restart_leader_first(diffs: str) -> str:
@@ -74,7 +78,10 @@ def reason_to_restart_leader_first(diffs: str) -> str:
 
 
 def search(context: Context, target: str) -> TargetSearch:
-    """Return the search for a recovery target, given as an ISO time or as a keyword of `model.restore`."""
+    """Return the command that looks up a recovery target, and the parser of its output.
+
+    ``target`` is an ISO time, or one of the keywords defined in `model.restore`.
+    """
     hosts = (peer.name for peer in context.peers)
     return TargetSearch((*own_names(context).program("recovery_target"), target, *hosts), read_recovery_targets)
 
@@ -125,7 +132,7 @@ def restore(
 def _current_leadership(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
     """Return the current leader and timeline, under the record's keys ``former`` and ``before``.
 
-    The leader is "" if there is none; cancelling the restore then has no leader to reinstate.
+    If there is no leader, ``former`` is "". No leader is then reinstated when the restore is cancelled.
     """
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
     newest_timeline = max(_timeline(reading) for reading in readings.values())
@@ -142,13 +149,16 @@ def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) 
 
 
 def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) -> Task:
-    member, is_former_leader = context.member, context.host.name == record["former"]
+    """Return the task that stops a member, and keeps it stopped during the restore."""
+    member = context.member
+    is_former_leader = context.host.name == record["former"]
     # A member reports "held" once it has stopped, and "archived" once it has also tried to archive its last WAL. Only
     # a leader archives WAL, so only the former leader must reach "archived". If no leader is known, all must.
     done_fact = "archived" if is_former_leader or not record["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        # A newer timeline means restored data only if this restore is resumed. Otherwise it comes from a failover.
+        # If this restore was interrupted and is now resumed, a leader on a newer timeline has the restored data. In a
+        # restore that has only just begun, a newer timeline can only come from a failover.
         is_restored = is_resumed and _has_restored_leader(readings, record["before"])
         return [] if done_fact in readings[member].facts or is_restored else [member]
 

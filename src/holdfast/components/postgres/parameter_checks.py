@@ -69,7 +69,8 @@ def _parse_entry(name: str, kind: str, context: str, constraints: str = "") -> P
         return Parameter(name, kind, context, tuple(constraints.split(",")))
     if kind not in ("integer", "real"):
         return Parameter(name, kind, context)
-    minimum, maximum, unit = (*constraints.split(), "")[:3]
+    minimum, maximum, *units = constraints.split()
+    unit = units[0] if units else ""
     effective_minimum = max(float(minimum), _PATRONI_MINIMUMS.get(name, -math.inf))
     return Parameter(name, kind, context, (), effective_minimum, float(maximum), unit)
 
@@ -134,7 +135,9 @@ def _parse_boolean(text: str) -> str:
 
 def _check_enum(parameter: Parameter, text: str) -> ParameterProblem | None:
     # An enum that includes on and off also accepts their synonyms.
-    accepted_words = {*parameter.values, *(_BOOLEANS if {"on", "off"} <= set(parameter.values) else ())}
+    accepted_words = set(parameter.values)
+    if {"on", "off"} <= accepted_words:
+        accepted_words.update(_BOOLEANS)
     if text.lower() in {word.lower() for word in accepted_words}:
         return None
     choices = ", ".join(choice or repr(choice) for choice in parameter.values)

@@ -1,6 +1,7 @@
 """Parameter values that PostgreSQL accepts, but that put data, uptime or secrets at risk.
 
-Each number is in the base unit of its parameter, such as milliseconds, kB or pages.
+Each `Risk` has a pattern for parameter names, a test for harmful values, the harm, and optionally a remedy. The
+numbers in the tests are in the base unit of their parameter, such as milliseconds, kB or pages.
 """
 
 from collections.abc import Iterator, Mapping
@@ -102,7 +103,8 @@ def parameter_risks(
         if name.lower() in catalogue(version)
     }
     yield from find_risky_parameters(layer, values, RISKS)
-    # pg_stat_statements is added because it comes in the server's own package, which is always installed.
+    # Report preloaded libraries that no package installs. pg_stat_statements comes in the server's own package, so
+    # listing it here makes all libraries of that package count as installed.
     installed_extensions = extensions.resolve_dependencies(("pg_stat_statements", *extension_names), version)
     packages = {extension.package for extension in installed_extensions}
     installed_libraries = _BUNDLED_LIBRARIES | {

@@ -44,10 +44,10 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
-    """Return the watch that tests whether this member acknowledges a commit.
+    """Return the check that a drill repeats to find out whether this member acts as the leader.
 
-    Neither PostgreSQL's status nor Patroni's is reliable: a leader that wakes from a freeze still reports that it
-    leads.
+    The check tries a commit. The role that PostgreSQL or Patroni reports is not reliable: a leader that was frozen
+    and has been replaced still reports itself as the leader when it wakes up.
     """
     query = " ".join(_LEADER_QUERY.split())
     # The watch keeps one psql session open during a drill. The session ends when the server stops or a query fails.
@@ -60,8 +60,8 @@ def read_leader_sample(answer: str) -> WatchSample | None:
     """Parse one answer of the watch: ``leader`` with its timeline, or ``replica``."""
     role, _, timeline = answer.partition(" ")
     if role == "leader" and timeline.isdigit():
-        return WatchSample(True, f"timeline {timeline}")
-    return WatchSample(False) if answer == "replica" else None
+        return WatchSample(has_role=True, tenure=f"timeline {timeline}")
+    return WatchSample(has_role=False) if answer == "replica" else None
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

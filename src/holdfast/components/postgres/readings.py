@@ -8,7 +8,8 @@ from holdfast.model.probes import APPLY_REMEDY, Answer, Reading, State
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
-_LAG_LIMIT_BYTES = 64 * 1024 * 1024
+_MIB = 1024 * 1024
+_LAG_LIMIT_BYTES = 64 * _MIB
 _UNPATCHED_PREFIX = "one of Holdfast's patches does not fit this version of Patroni, so "
 _UNLOGGED_MESSAGE = (
     "unlogged tables are on no replica and in no backup, and a switchover empties them; SELECT relname FROM pg_class "
@@ -30,7 +31,7 @@ def read_postgres(
 
     - ``patronictl``, ``rebuild_command``: the commands that a remedy tells the operator to run.
     - ``is_only_member``: the database has one member, which therefore cannot be rebuilt. Corruption is then only a
-      warning, so that it does not block a health gate.
+      warning. Otherwise `holdfast apply` would wait in vain for the member to become healthy.
     """
     if "held" in answer:
         return _held_reading(answer)
@@ -41,7 +42,8 @@ def read_postgres(
         return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), is_full_copy=True)
     health_details = (details | {"is_corrupt": False}) if is_only_member else details
     state, reason = _determine_state(status, cluster, health_details)
-    # All members have the same keys, so only the leader reports them.
+    # "limits" says how close ID columns are to overflowing. That is the same on all members, so only the leader
+    # reports it.
     usage = _usage_facts(details) | (details.get("limits", {}) if _role(status) == "leader" else {})
     return Reading(
         state,
@@ -57,15 +59,17 @@ def read_postgres(
 def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress | None:
     """Return a member's progress in receiving and replaying WAL; None if it is not far behind.
 
-    Crash recovery and a rewind report no position. An empty `Progress` is returned for them, which makes the health
-    gate measure disk traffic instead.
+    Crash recovery and a rewind report no position. An empty `Progress` is returned for them, which tells the caller
+    to judge the progress by disk traffic instead.
     """
     if not _role(status):
         return Progress()
     if (lag := _lag_bytes(status, cluster) or 0) <= _LAG_LIMIT_BYTES:
         return None
     positions = status.get("xlog", {})
-    return Progress(max(positions.get("received_location") or 0, positions.get("replayed_location") or 0), lag)
+    received_bytes = positions.get("received_location") or 0
+    replayed_bytes = positions.get("replayed_location") or 0
+    return Progress(done_bytes=max(received_bytes, replayed_bytes), remaining=lag)
 
 
 def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator[CodedWarning]:
@@ -100,8 +104,8 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
     remedy = "if the restore was interrupted, holdfast restore resumes it (--to may differ), and --undo cancels it"
-    # The fact "archived" is set even if archiving has failed, because the restore waits for it. Otherwise damaged
-    # data could block the restore that is meant to repair it.
+    # The restore waits until this member reports "archived", so that key is set even if archiving has failed.
+    # Otherwise damaged data could block the very restore that is meant to repair it.
     facts = {"held": restore["host"]}
     if answer.get("archived"):
         facts["archived"] = "not all WAL" if archive_error else "all WAL"
@@ -119,6 +123,7 @@ def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: s
         return APPLY_REMEDY
     if details.get("lacks_safety_patch"):
         return "go back to the previous version of Patroni, or update Holdfast and apply"
+    # "pid" is the session whose transaction blocks the replay of WAL.
     if pid := details.get("pid"):
         return f"replay resumes when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
     if _role(status) == "replica" and status.get("replication_state") != "streaming":
@@ -184,7 +189,7 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
     if _find_own_entry(status, cluster).get("lag") == "unknown":
         return "its replication lag is not known yet"
     lag = _lag_bytes(status, cluster)
-    return f"{lag // 1048576} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
+    return f"{lag // _MIB} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
 
 
 def _describe_blocked_replay(details: Mapping[str, Any]) -> str:

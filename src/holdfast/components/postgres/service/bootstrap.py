@@ -1,4 +1,6 @@
-"""Bootstrap a cluster with a backup layer: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
+"""Create or restore the database of a cluster that has backups configured.
+
+Usage: postgres-tool bootstrap FACTS INITDB_OPTION…, where FACTS is the path of the database's settings file.
 
 Patroni runs this on one member when there is no database yet. If backups of this cluster exist, the cluster must
 have lost all its servers, so this program restores the latest state. It creates an empty database only if
@@ -61,7 +63,8 @@ def bootstrap(facts: MemberFacts, initdb_options: Sequence[str]) -> None:
         print("this database has backups: restoring its latest state", flush=True)
         # An empty ``restored_to`` tells the probe that the restore is in progress.
         write_progress(facts, restored_to="")
-        # Accept a gap in the WAL: nothing after it can be recovered anyway, and no operator may be present to decide.
+        # Stop at a gap in the WAL instead of failing. Nothing after a gap can be recovered anyway, and the bootstrap
+        # may run unattended.
         recovery = Recovery(facts.bin_dir, data, Path(facts.runtime_dir), facts.archive_program)
         end_message = recovery.run("latest", *archive_options, up_to_gap=True)
         print(end_message)

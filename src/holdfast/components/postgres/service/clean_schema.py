@@ -1,8 +1,8 @@
 """Run an extension's script as the superuser, without letting the application inject code into it.
 
-When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually ``public``. But a
-database's owner may create any function there, which would then run as the superuser. So these steps run in one
-transaction, where no other session sees them:
+When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually ``public``. But the
+application owns the database and may create any function there, which would then run as the superuser. To prevent
+that, the script runs in an empty schema. The steps form one transaction, so no other session sees them:
 
 1. The schema ``public`` is renamed.
 2. The script runs in a new, empty schema named ``public``.

@@ -1,4 +1,4 @@
-"""Test parameters before any member gets them: postgres-tool configtest FACTS FILE…
+"""Test PostgreSQL parameters before any real server gets them: postgres-tool configtest FACTS FILE…
 
 The program starts a test server with the parameters in the FILEs, and opens a session. That server has its own
 folder and listens on no TCP port. If either step fails, the program exits with PostgreSQL's error.
@@ -18,9 +18,10 @@ from .sessions import run
 INITDB_OPTIONS = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 # These options keep the test server inside its own folder.
 ISOLATION_OPTIONS = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
-# The test server must start beside the real one. The real server may hold all huge pages and, if the kernel does not
-# overcommit, most of the memory.
-OPTIONAL_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
+# The real server may hold all huge pages, so the test server must be able to start without them.
+OPTIONAL_HUGE_PAGES = "-c huge_pages=try"
+# If the kernel does not overcommit memory, the real server may leave too little for a second set of shared buffers.
+SMALL_SHARED_BUFFERS = "-c shared_buffers=16MB"
 
 
 def read_parameters(paths: Iterable[str]) -> dict[str, str]:
@@ -37,7 +38,7 @@ def isolation_options(folder: Path) -> str:
     """Return the options that isolate the test server from the real one."""
     # In mode 2, the kernel never overcommits memory.
     no_overcommit = Path("/proc/sys/vm/overcommit_memory").read_text().strip() == "2"
-    return f"{ISOLATION_OPTIONS} {OPTIONAL_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
+    return f"{ISOLATION_OPTIONS} {OPTIONAL_HUGE_PAGES} -k {folder} {SMALL_SHARED_BUFFERS if no_overcommit else ''}"
 
 
 def try_parameters(facts: MemberFacts, folder: Path, parameters: Mapping[str, str]) -> str:
@@ -47,7 +48,8 @@ def try_parameters(facts: MemberFacts, folder: Path, parameters: Mapping[str, st
     initdb = run(f"{bin_dir}/initdb", *INITDB_OPTIONS, f"--wal-segsize={facts.segment_mb}", "-D", data, timeout_s=600)
     if not initdb.ok:
         return f"cannot test the parameters: {initdb.failure}"
-    # Write and read files as the folder's owner, not as root: the owner could have put a symbolic link there.
+    # Files are written with `tee` and read with `cat`, because `run` runs those as the folder's owner. Root must not
+    # open the files itself: the owner could have replaced them with symbolic links.
     config_text = "".join(f"{name} = {quote_value(value)}\n" for name, value in parameters.items())
     run("tee", data / "postgresql.conf", stdin_text=config_text)
     server_options = isolation_options(folder)

@@ -12,6 +12,7 @@ from .facts import MemberFacts
 from .restore_note import RestoreRecord
 
 REQUEST_TIMEOUT_S = 2.0
+# The names of Patroni's keys.
 CONFIG, LEADER, INITIALIZE = "config", "leader", "initialize"
 # Holdfast's keys, which Patroni ignores: the restore in progress, and the list of all finished restores. That list
 # records when each timeline was abandoned.
@@ -31,8 +32,11 @@ class Dcs:
     def read_keys(self, *names: str) -> dict[str, str]:
         """Return the values of the keys, all from one revision. Missing keys are left out. Raises DcsError."""
         result = self._txn([{"request_range": {"key": self._key(name)}} for name in names])
-        ranges = [response["response_range"].get("kvs", []) for response in result["responses"]]
-        return {name: decode_base64(kvs[0].get("value", "")) for name, kvs in zip(names, ranges, strict=True) if kvs}
+        values = {}
+        for name, response in zip(names, result["responses"], strict=True):
+            if entries := response["response_range"].get("kvs"):
+                values[name] = decode_base64(entries[0].get("value", ""))
+        return values
 
     def read(self, name: str) -> str:
         """Return the value of one key; "" if it does not exist. Raises DcsError."""
@@ -74,8 +78,9 @@ class Dcs:
     def leader(self) -> str:
         """Return the leader; "" while there is none, or while it is still being promoted. Raises DcsError.
 
-        Replicas start only once this returns a name. A replica that started during the promotion would not be
-        rewound, and might wait forever for WAL of an abandoned timeline.
+        A leader counts only after its promotion, because replicas wait for this method to return a name before they
+        start. A replica that started during the promotion would not be rewound, and might wait forever for WAL of an
+        abandoned timeline.
         """
         name = self.read(LEADER)
         member_status = json.loads(self.read(f"members/{name}") or "{}") if name else {}

@@ -24,15 +24,20 @@ DROPPED_OBJECTS = re.compile(r"; dropped stats: ([\d/ ]+)")
 LOCKED_RELATION = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their file numbers may differ; pg_filenode.map has the mapping.
 PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
-# The layout of a page: its size, the offsets of pd_lower and of the line pointers, and the flag of a pointer in use.
-PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL = 8192, 12, 24, 1
-# The offset of t_hoff in a row's header, and the offset of pg_class.relkind in the row's column data.
-T_HOFF_OFFSET, RELKIND_OFFSET = 22, 115
+PAGE_BYTES = 8192
+# The offsets in a page of the header field pd_lower, which marks the end of the line pointers, and of those pointers.
+PD_LOWER_OFFSET, LINE_POINTERS_OFFSET = 12, 24
+# The flags of a line pointer that is in use.
+LP_NORMAL = 1
+# The offset in a row's header of the field t_hoff, which says where the column data begins.
+T_HOFF_OFFSET = 22
+# The offset of relkind in the column data of a pg_class row.
+RELKIND_OFFSET = 115
 # The values of relkind for relations that hold data. b"" means an unknown kind, which may hold data too.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
-# The name of a database while a partial restore loads it. Dropping it is not a loss.
+# The temporary name of a database that is being restored from a backup. Dropping that database loses no data.
 LOADING_DATABASE = "holdfast_loading"
-# The name suffix of a database in which a dump was tested. Dropping it is not a loss either.
+# The name suffix of a temporary database in which a dump was tested. Dropping that one loses no data either.
 TRIAL_SUFFIX = "-trial"
 
 
@@ -111,11 +116,9 @@ def describe_loss(data: Path, commit: re.Match[str], run_waldump: WalDump, look_
     subxacts = re.search(r"; subxacts: ([\d ]+)", details)
     xids = (top_xid, *(subxacts[1].split() if subxacts else ()))
     records = [line for xid in xids for line in run_waldump(f"--xid={xid}")]
-    rows = [match.groups() for line in records if (match := ROW_CHANGE.search(line))]
-    deleted_rows, inserted_rows = (
-        [RowLocation(*map(int, location)) for row_action, *location in rows if row_action == action]
-        for action in ("DELETE", "INSERT")
-    )
+    row_changes = [match.groups() for line in records if (match := ROW_CHANGE.search(line))]
+    deleted_rows = [RowLocation(*map(int, location)) for action, *location in row_changes if action == "DELETE"]
+    inserted_rows = [RowLocation(*map(int, location)) for action, *location in row_changes if action == "INSERT"]
     oids = {int(oid) for stats in DROPPED_OBJECTS.findall(details) for oid in re.findall(r"\d+", stats)}
 
     def read_rows_deleted_from(catalogue: int) -> list[bytes]:
@@ -137,7 +140,8 @@ def describe_loss(data: Path, commit: re.Match[str], run_waldump: WalDump, look_
             if columns[RELKIND_OFFSET : RELKIND_OFFSET + 1] in TABLE_KINDS
         ]
         # A table rewrite, such as VACUUM FULL, creates a copy named pg_temp_NUMBER and drops it, which is no loss.
-        # If the transaction also created a table, a dropped table whose name is lost is taken to be such a copy.
+        # If a dropped table's name cannot be recovered, the table is assumed to be such a copy, provided that the
+        # transaction also created a table.
         is_rewrite = any(row.catalogue(data) == PG_TYPE_OID for row in inserted_rows)
         user_tables = [name for name in tables if not name.startswith("pg_") and (name or not is_rewrite)]
         return describe_tables(user_tables, "dropped")
@@ -225,12 +229,13 @@ def read_deleted_rows(rows: list[RowLocation], oids: set[int], data: Path, run_w
         return []
     relation = f"{rows[0].tablespace}/{rows[0].database}/{rows[0].file}"
     with TemporaryDirectory() as images:
+        # pg_waldump runs only as its output is consumed.
         list(run_waldump("--quiet", f"--relation={relation}", f"--save-fullpage={images}"))
-        versions = (map(row.columns_on, row.pages(data, Path(images))) for row in rows)
-        return [
-            next((columns for columns in row_versions if parse_row_oid(columns) in oids), b"")
-            for row_versions in versions
-        ]
+        deleted_rows = []
+        for row in rows:
+            versions = (row.columns_on(page) for page in row.pages(data, Path(images)))
+            deleted_rows.append(next((columns for columns in versions if parse_row_oid(columns) in oids), b""))
+        return deleted_rows
 
 
 def parse_row_oid(columns: bytes) -> int | None:

@@ -1,4 +1,6 @@
-"""Patroni's dynamic configuration, which all members share through the dcs: postgres-tool dynamic_config FACTS VERB …
+"""Change Patroni's dynamic configuration, which all members share through the distributed configuration store (dcs).
+
+Usage: postgres-tool dynamic_config FACTS VERB …, with one of these verbs:
 
 configure FILES  merges FILES and stores the result in the dcs; a pause that an operator has set is kept
 restart FILE     restarts PostgreSQL if a changed parameter requires it; FILE has the parameters that need a restart
@@ -23,10 +25,10 @@ from .postmaster import extract_fatal_errors
 
 # The configuration in the dcs has three keys that are not in the files:
 # - PAUSE_KEY is set when an operator pauses failover.
-# - FORMER_KEY holds the previous configuration for a rollback. Patroni ignores it.
+# - ROLLBACK_KEY holds the previous configuration for a rollback. Patroni ignores it.
 # - STANDBY_KEY names the server that a standby site follows (see `site.py`). Removing it promotes that site.
-PAUSE_KEY, FORMER_KEY, STANDBY_KEY = "pause", "former", "standby_cluster"
-# The total time for `configure`.
+PAUSE_KEY, ROLLBACK_KEY, STANDBY_KEY = "pause", "former", "standby_cluster"
+# The timeout for all waits in `configure` together.
 CONFIGURE_TIMEOUT_S = 170.0
 # If a member is still being cloned or restored after this time, this program exits with EX_TEMPFAIL. `apply` then
 # waits for the member, and shows its progress.
@@ -34,10 +36,10 @@ DEFER_AFTER_S = 20.0
 # How long a backup repository may be unreachable during a bootstrap.
 REPOSITORY_TIMEOUT_S = 60.0
 # How long to wait for all members to read a change. Patroni's loop runs once a second.
-PROPAGATION_S = 3
+PROPAGATION_DELAY_S = 3
 POLL_S = 0.25
 # The keys of the state file that `bootstrap.py` writes.
-WAITS_KEY, RESTORED_KEY = "waits_for_backups", "restored_to"
+WAIT_REASON_KEY, RESTORED_TO_KEY = "waits_for_backups", "restored_to"
 Config = dict[str, Any]
 
 
@@ -86,11 +88,11 @@ def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
         wait("PostgreSQL to run here, and the cluster to have a leader", lambda: is_up(api))
     except HostError as error:
         sys.exit(f"{error}: {read_start_errors(facts, started_at)}")
-    if restored_to := read_bootstrap_state(facts, RESTORED_KEY):
+    if restored_to := read_bootstrap_state(facts, RESTORED_TO_KEY):
         print(f"the database comes from its backups: it has all writes until {restored_to}, and none after that")
         Path(facts.bootstrap_file).unlink()
     # Patroni reports which parameters need a restart only after it has read the change.
-    time.sleep(PROPAGATION_S)
+    time.sleep(PROPAGATION_DELAY_S)
 
 
 def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: float) -> bool:
@@ -98,7 +100,7 @@ def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: floa
 
     Exits with an error if the bootstrap has waited too long for a backup repository.
     """
-    waited_s, wait_reason = time.time() - started_at, read_bootstrap_state(facts, WAITS_KEY)
+    waited_s, wait_reason = time.time() - started_at, read_bootstrap_state(facts, WAIT_REASON_KEY)
     if wait_reason and waited_s > REPOSITORY_TIMEOUT_S:
         sys.exit(f"the database has no data yet: {wait_reason}")
     if waited_s > DEFER_AFTER_S and not wait_reason:
@@ -118,12 +120,12 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
         current_config = api.request("/config")
-        stored_config = omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY)
+        stored_config = omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, ROLLBACK_KEY)
         if new_config != stored_config:
             # A configuration is a safe rollback target only if the server is running with it.
             is_in_use = is_running(api) and not has_pending_restart(api)
-            former_config = stored_config if is_in_use else current_config.get(FORMER_KEY)
-            rollback_keys = {FORMER_KEY: former_config} if former_config else {}
+            former_config = stored_config if is_in_use else current_config.get(ROLLBACK_KEY)
+            rollback_keys = {ROLLBACK_KEY: former_config} if former_config else {}
             api.request("/config", "PUT", add_runtime_keys(new_config, current_config) | rollback_keys)
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
@@ -159,7 +161,7 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
         wait_until(
             f"PostgreSQL to start with the previous configuration (the new one failed with: {errors})",
             lambda: is_up(api),
-            60,
+            timeout_s=60,
         )
         changes = ", ".join(list_changed_parameters(read_config_files([path]), former_config)) or "its new parameters"
         sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
@@ -187,10 +189,10 @@ def restart_in_order(api: PatroniApi) -> None:
         leader = find_leader_api(api)
         if leader and has_pending_restart(leader):
             restart_member(leader)
-            wait_until("the leader's change to arrive here", lambda: is_up(api), 30)
+            wait_until("the leader's change to arrive here", lambda: is_up(api), timeout_s=30)
             time.sleep(2)
         restart_member(api)
-    wait_until("the new parameters to take effect", lambda: is_up(api) and not has_pending_restart(api), 30)
+    wait_until("the new parameters to take effect", lambda: is_up(api) and not has_pending_restart(api), timeout_s=30)
 
 
 def restart_member(api: PatroniApi) -> None:
@@ -198,10 +200,10 @@ def restart_member(api: PatroniApi) -> None:
     try:
         api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
-        # A long recovery is not a failure.
+        # Patroni also answers with an error if the server is still in recovery. That is not a failure.
         if "still starting" not in (text := describe_error(error)):
             raise HostError(text) from None
-    wait_until(f"{api.url} to run again", lambda: is_up(api), 60)
+    wait_until(f"{api.url} to run again", lambda: is_up(api), timeout_s=60)
 
 
 def find_leader_api(api: PatroniApi) -> PatroniApi | None:
@@ -216,7 +218,7 @@ def find_leader_api(api: PatroniApi) -> PatroniApi | None:
 def roll_back(api: PatroniApi) -> Config | None:
     """Restore the previous configuration for all members and return it; None if none was saved."""
     current_config = api.request("/config")
-    former_config: Config | None = current_config.get(FORMER_KEY)
+    former_config: Config | None = current_config.get(ROLLBACK_KEY)
     if former_config:
         api.request("/config", "PUT", add_runtime_keys(former_config, current_config))
     return former_config
@@ -230,7 +232,7 @@ def read_start_errors(facts: MemberFacts, started_at: float) -> str:
 
 
 def main(facts_path: str, verb: str, *files: str) -> None:
-    """Run a verb."""
+    """Run `configure` or `restart`, as ``verb`` says."""
     facts = read_facts(facts_path)
     api = PatroniApi(facts.url, facts.tls)
     if verb == "configure":

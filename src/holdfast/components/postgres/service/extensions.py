@@ -1,7 +1,7 @@
 """Create and update extensions: postgres-tool extensions FACTS check|apply FILE
 
-The leader creates and updates the extensions in FILE, and replicas receive them. No extension is ever dropped, moved
-or downgraded, and extensions that FILE does not name are left alone.
+The leader creates and updates the extensions listed in FILE, and replication carries the changes to the replicas.
+No extension is ever dropped, moved or downgraded, and extensions that FILE does not name are left alone.
 """
 
 import re
@@ -181,22 +181,22 @@ def plan_changes(
                 yield database, change
 
 
-def read_server(facts: MemberFacts) -> ServerState:
-    """Return the state of this member. Raises HostError."""
+def read_server_state(facts: MemberFacts) -> ServerState:
+    """Return the state of the PostgreSQL server on this host. Raises HostError."""
     return records.parse(ServerState, query_as_superuser(facts, "postgres", SERVER_STATE_SQL))
 
 
 def list_unavailable_extensions(facts: MemberFacts) -> list[str]:
     """Return the extensions that are installed in a database but have no package on this host. Raises HostError."""
     extensions: set[str] = set()
-    for database in read_server(facts).database_owners:
+    for database in read_server_state(facts).database_owners:
         extensions.update(query_as_superuser(facts, database, UNAVAILABLE_SQL).splitlines())
     return sorted(extensions)
 
 
 def apply(facts: MemberFacts, extensions: Sequence[RequiredExtension]) -> None:
     """Create and update the extensions, and grant the missing privileges. Raises HostError."""
-    server = retry_call(lambda: read_server(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
+    server = retry_call(lambda: read_server_state(facts), (HostError,), SERVER_START_TIMEOUT_S, 0.5)
     # Two passes: the missing privileges can be determined only after the extension exists.
     for _ in range(2):
         for database, change in plan_changes(facts, server, extensions):
@@ -205,14 +205,14 @@ def apply(facts: MemberFacts, extensions: Sequence[RequiredExtension]) -> None:
 
 
 def main(facts_path: str, verb: str, file: str) -> None:
-    """Run a verb. `check` prints the pending changes, and exits non-zero if there are any."""
+    """Run `apply` or `check`. `check` prints the pending changes, and exits non-zero if there are any."""
     if not Path(file).exists():
         sys.exit(1)
     facts, extensions = read_facts(facts_path), records.read(list[RequiredExtension], Path(file))
     if verb == "apply":
         apply(facts, extensions)
     else:
-        changes = plan_changes(facts, read_server(facts), extensions)
+        changes = plan_changes(facts, read_server_state(facts), extensions)
         sys.exit("; ".join(f"{database}: {change.description}" for database, change in changes) or 0)
 
 

@@ -42,8 +42,8 @@ class MemberFacts:
     - ``roles_file``: the file with the roles and their passwords.
     - ``member_urls``: the URL of Patroni's API for each member at this site.
     - ``sized_parameters``: the parameters that this member derives from its disk and memory.
-    - ``socket``: the socket on which `guard.py` checks that the postmaster answers. It is "" with early failover,
-      because the component `watcher` then makes that check.
+    - ``socket``: the socket on which `guard.py` checks that the postmaster answers. It is "" if the option
+      `early_failover` is in effect, because the component `watcher` then makes that check.
     - ``patroni_file``: Patroni's configuration file.
     - ``layer``: the name of the database's layer. The layer's share of the host's memory is looked up by this name.
     """
@@ -77,7 +77,7 @@ class MemberFacts:
 
     @property
     def corrupt_marker(self) -> Path:
-        """A file that exists from a checksum failure until this member gets new data."""
+        """A file that is created after a checksum failure, and removed when this member's data is replaced."""
         return Path(f"{self.data}.corrupt")
 
     @property

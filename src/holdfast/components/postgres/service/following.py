@@ -1,7 +1,10 @@
-"""Follow an old PostgreSQL server by logical replication, for a live import. See `Follower` for each step's contract.
+"""Import the database of an old PostgreSQL server by logical replication, while the old server stays in use.
 
-The old server has a *marker*: a replicated row with a counter. Once a value of it has arrived, so has every
-transaction that committed earlier.
+The import ends with a *cutover*: the old database is fenced, so that it refuses logins, and the cluster takes over.
+`Follower` describes each step.
+
+To track the progress, the import increments a counter in a replicated row on the old server: the *marker*. When the
+cluster has received a value of the marker, it also has every transaction that committed before that value was set.
 """
 # ruff: noqa: S608
 
@@ -26,16 +29,16 @@ from .following_source import (
     build_is_published_sql,
     import_name,
 )
-from .following_traps import OMISSIONS, examine, find_traps
+from .following_traps import UNREPLICATED_DATA, examine, find_traps
 from .roles import quote_literal
 
 CATCH_UP_TIMEOUT_S = 120.0
-# How long `follow` waits for its marker, before it reports the age of an older one.
+# How long `follow` waits for the marker that it has just written. After that, it computes the lag from an older one.
 MARKER_WAIT_S = 0.5
-# For work that grows with the data.
+# The timeout for statements that read whole tables.
 SCAN_TIMEOUT_S = 6 * 3600.0
-START_AGAIN = "Run holdfast app import --abort, and import again"
-_TIMELINE = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+START_AGAIN_REMEDY = "Run holdfast app import --abort, and import again"
+_TIMELINE_SQL = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 _DUMP_OPTIONS = (
     "--schema-only", "--encoding=UTF8", "--no-owner", "--no-privileges", "--no-tablespaces", "--no-publications",
     "--no-subscriptions", "--no-security-labels", "--lock-wait-timeout=10s",
@@ -49,7 +52,7 @@ class SourceState:
 
     - ``marker``, ``written_s``: the marker's value, and the time on the old server's clock.
     - ``wal_status``: as in pg_replication_slots; "" if there is no slot.
-    - ``schema_changes``: an ID for each DDL statement since the schemas were last found equal.
+    - ``schema_changes``: an ID for each DDL statement that has run since the old schema last matched its copy.
     - ``is_table_altered``: whether an ALTER TABLE is among those statements.
     """
 
@@ -65,7 +68,7 @@ class SourceState:
 
 @dataclass(frozen=True, slots=True)
 class Subscription:
-    """The subscription's progress. ``error_count`` counts its workers' failures since the previous reading."""
+    """The subscription's progress. ``error_count`` counts the workers' failures since it was last read."""
 
     table_count: int
     copied_count: int
@@ -79,8 +82,9 @@ class PostgresFollower:
         self.job, self.old, self.name = job, old, import_name(job)
         self.source = Source(job.source_database, job.source_port, job.facts.get("bin_dir", ""))
         self.target = target_sql.Target(job, new)
-        # Remembered so that a changed schema is not dumped again every few seconds.
-        self._harmful_changes: Sequence[str] = ()
+        # The IDs of DDL statements that are known to have changed the schema. Remembering them avoids dumping the
+        # schema again every few seconds.
+        self._known_schema_changes: Sequence[str] = ()
 
     def examine(self) -> Examination:
         """Check the old database without changing anything."""
@@ -91,7 +95,7 @@ class PostgresFollower:
         return self.target.run_as_superuser("SELECT pg_is_in_recovery();") == "f"
 
     def follow(self) -> FollowState:
-        """Start the copy if necessary, and return its state. PostgreSQL resumes it, also on a new leader."""
+        """Start replication if necessary, and return its state. PostgreSQL resumes it by itself after a failover."""
         state = self._write_marker()
         subscription = self._read_subscription()
         if subscription is None:
@@ -99,11 +103,12 @@ class PostgresFollower:
             return FollowState(detail="the schema is copied")
         if not state.is_fenced:
             self.target.run_as_owner(f"SET lock_timeout = '5s'; CALL {self.name}.set_open(false);")
-        number, written_s = self._await_marker(state.marker, MARKER_WAIT_S)
+        received_marker, written_s = self._await_marker(state.marker, MARKER_WAIT_S)
         is_copied = subscription.copied_count == subscription.table_count
         is_failing = subscription.error_count > 0 or not state.is_streaming
         problem = self._find_problem(state)
-        if not problem and is_failing and not (is_copied and number >= state.marker):
+        is_up_to_date = is_copied and received_marker >= state.marker
+        if not problem and is_failing and not is_up_to_date:
             problem = "replication has failed and is being retried; holdfast logs shows PostgreSQL's reason"
         lag_s = max(state.written_s - written_s, 0.0) if is_copied and written_s else None
         detail = f"{subscription.copied_count} of {subscription.table_count} tables"
@@ -111,18 +116,18 @@ class PostgresFollower:
 
     def compare(self) -> tuple[str, ...]:
         """Return the differences between the two databases, in their schemas or in their rows."""
-        timeline = self.target.run_as_superuser(f"SELECT {_TIMELINE};")
+        timeline = self.target.run_as_superuser(f"SELECT {_TIMELINE_SQL};")
         self.target.run_as_owner(f"UPDATE {self.name}.state SET compared_timeline = '';")
         if problem := self._find_problem(self._write_marker()):
             return (problem,)
-        if traps := find_traps(self.old, self.source, OMISSIONS):
+        if traps := find_traps(self.old, self.source, UNREPLICATED_DATA):
             return tuple(f"{trap.problem}: {trap.remedy}" for trap in traps)
         subscription = self._read_subscription()
         if subscription is None or subscription.copied_count < subscription.table_count:
             return ("the first copy is not complete",)
         self._catch_up()
         differences = tuple(
-            f"table {table.name} differs in at least {count} rows. If that persists: {START_AGAIN}"
+            f"table {table.name} differs in at least {count} rows. If that persists: {START_AGAIN_REMEDY}"
             for table in records.parse(list[checksums.Table], self.target.run_as_owner(checksums.TABLES_SQL))
             if (count := checksums.count_differences(table, self._read_checksums, self._catch_up))
         )
@@ -131,14 +136,16 @@ class PostgresFollower:
         return differences
 
     def prepare_cutover(self) -> Fence:
-        """Collect statistics, fill the materialized views, catch up, and return the fence."""
+        """Collect statistics, fill the materialized views, catch up, and return the commands of the fence."""
         views_sql = f"SELECT to_json(ARRAY(SELECT name FROM {RELATIONS} WHERE relkind = 'm' AND relispopulated));"
         views = records.parse(list[str], self.old.run(self.source.sql(views_sql)))
-        # pg_dump has created each view after those that it reads, so the OIDs give the order.
+        # Refresh the views in the order of their OIDs. That is the order in which the dump created them, so each view
+        # comes after the views that it reads.
         refresh = """SELECT format('REFRESH MATERIALIZED VIEW %1$s; ANALYZE %1$s', name::regclass)
             FROM json_array_elements_text(current_setting('holdfast.views')::json) AS name ORDER BY name::regclass"""
         script = f"SET holdfast.views = {_quote_json(views)}; {target_sql.build_for_each_sql(refresh)}"
-        # Autovacuum would otherwise visit the new tables later, and hold locks that `drain` and `stop` need.
+        # Vacuum the new tables now. Otherwise autovacuum would do so later, and hold locks that `drain` and `stop`
+        # need.
         self.target.run_as_owner(f"VACUUM ANALYZE; {script}", SCAN_TIMEOUT_S)
         self._catch_up()
         return build_fence(self.source, self.name)
@@ -150,17 +157,17 @@ class PostgresFollower:
         if not state.is_fenced:
             raise HostError("the old database is not fenced")
         if state.is_table_altered:
-            # That can rewrite rows without replicating them, and still leave the same schema.
+            # ALTER TABLE can rewrite rows without replicating them, even if the schema ends up the same.
             raise HostError("a table of the old database was altered after the comparison: cut over again")
         with ThreadPoolExecutor() as pool:
             sequences = pool.submit(self._read_sequences)
-            omissions = pool.submit(find_traps, self.old, self.source, OMISSIONS)
-            if problem := self._find_problem(state) or "; ".join(trap.problem for trap in omissions.result()):
+            unreplicated_data = pool.submit(find_traps, self.old, self.source, UNREPLICATED_DATA)
+            if problem := self._find_problem(state) or "; ".join(trap.problem for trap in unreplicated_data.result()):
                 raise HostError(problem)
             self._require_marker(state.marker, deadline_s - time.monotonic())
         # The commit waits for the synchronous replicas, which then have all earlier transactions too.
         script = f"""BEGIN;
-            DO $$ BEGIN IF (SELECT compared_timeline FROM {self.name}.state) <> {_TIMELINE} THEN
+            DO $$ BEGIN IF (SELECT compared_timeline FROM {self.name}.state) <> {_TIMELINE_SQL} THEN
                 RAISE 'the databases have not been compared since this server became the leader: cut over again';
             END IF; END $$;
             SELECT count(setval((item ->> 0)::regclass, (item ->> 1)::bigint, (item ->> 2)::boolean))
@@ -177,21 +184,21 @@ class PostgresFollower:
             self.target.run_as_superuser(target_sql.build_unsubscribe_sql(self.name))
         if self.target.run_as_owner(f"SELECT to_regnamespace('{self.name}');"):
             clear_sql = f"BEGIN; {target_sql.CLEAR_SQL} COMMIT;"
-            self.target.run_as_owner(target_sql.build_release_sql(self.name) if keep_data else clear_sql, 600.0)
+            self.target.run_as_owner(target_sql.build_cleanup_sql(self.name) if keep_data else clear_sql, 600.0)
 
     def _start(self, state: SourceState) -> None:
-        """Create the slot, load the schema and subscribe. Until the subscription exists, all of it is repeated."""
+        """Create the slot, load the schema and subscribe. `follow` repeats this until the subscription exists."""
         if state.is_fenced:
             raise HostError("the old database is fenced, so the cluster's data may be newer and is not replaced")
         if not state.wal_status:
-            # This waits for the old site's open transactions.
+            # Creating the slot waits until the old server's open transactions have ended.
             create_slot = f"SELECT pg_create_logical_replication_slot('{self.name}', 'pgoutput');"
             self.old.run(self.source.sql(f"SET lock_timeout = 0; SET statement_timeout = '45s'; {create_slot}"))
         self.target.run_as_owner(target_sql.build_load_sql(self.name, self._dump_schema()), 600.0)
         self.target.run_as_superuser(target_sql.build_subscribe_sql(self.job))
 
     def _dump_schema(self) -> list[str]:
-        # The old server's own pg_dump runs: a newer one may write options that only the old version knows.
+        # Use the pg_dump that is installed on the old server, because it matches that server's version.
         return target_sql.parse_schema(self.old.run(self.source.command("pg_dump", *_DUMP_OPTIONS, timeout_s=600.0)))
 
     def _write_marker(self) -> SourceState:
@@ -226,7 +233,7 @@ class PostgresFollower:
         self._require_marker(self._write_marker().marker, CATCH_UP_TIMEOUT_S)
 
     def _read_subscription(self) -> Subscription | None:
-        # The marker's table is not one of the user's, so both counts are one lower.
+        # One is subtracted from both table counts, to leave out the marker's table.
         sql = f"""SELECT json_build_object('table_count', table_count - 1,
                 'copied_count', greatest(copied_count - 1, 0), 'error_count', apply_error_count + sync_error_count)
             FROM pg_stat_subscription_stats, LATERAL (SELECT count(*), count(*) FILTER (WHERE srsubstate = 'r')
@@ -242,35 +249,40 @@ class PostgresFollower:
         """Return why the copy can no longer become equal to the old database; "" if it can."""
         if state.wal_status in ("", "lost"):
             reason = "it fell behind by more than max_slot_wal_keep_size" if state.wal_status else "it was dropped"
-            return f"the replication slot on the old server is lost, as {reason}. {START_AGAIN}"
+            return f"the replication slot on the old server is lost, as {reason}. {START_AGAIN_REMEDY}"
         if state.unpublished_tables:
             tables = ", ".join(state.unpublished_tables[:10])
-            return f"these tables are new or have lost their key, and are not followed: {tables}. {START_AGAIN}"
+            return (
+                f"these tables are new or have lost their key, and are not followed: {tables}. {START_AGAIN_REMEDY}"
+            )
         if state.schema_changes and self._has_schema_changed(state.schema_changes):
-            return f"the old database's schema has changed, which replication cannot follow. {START_AGAIN}"
+            return f"the old database's schema has changed, which replication cannot follow. {START_AGAIN_REMEDY}"
         return ""
 
     def _has_schema_changed(self, changes: Sequence[str]) -> bool:
-        """Return whether DDL statements have left the schema different from its copy. If not, they are forgotten."""
-        if changes != self._harmful_changes:
+        """Return whether the DDL statements with the IDs ``changes`` have made the old schema differ from its copy.
+
+        If they have not, their IDs are deleted on the old server, so that they are not examined again.
+        """
+        if changes != self._known_schema_changes:
             loaded_digest = self.target.run_as_owner(f"SELECT schema_digest FROM {self.name}.state;")
             if target_sql.digest_schema(self._dump_schema()) == loaded_digest:
                 ids = f"SELECT json_array_elements_text({_quote_json(changes)})::uuid"
                 self.old.run(self.source.sql(f"DELETE FROM {self.name}.schema_changes WHERE id IN ({ids});"))
                 return False
-            self._harmful_changes = changes
+            self._known_schema_changes = changes
         return True
 
     def _read_checksums(self, sql: str) -> tuple[checksums.Checksums, checksums.Checksums]:
         with ThreadPoolExecutor() as pool:
-            # Parallel workers would take processors from the old site.
+            # Parallel workers would take CPU time from the application, which still uses the old server.
             serial_sql = f"SET max_parallel_workers_per_gather = 0; {sql}"
             original = pool.submit(self.target.run_on_source, serial_sql, SCAN_TIMEOUT_S)
             copy = self.target.run_as_owner(sql, SCAN_TIMEOUT_S)
         return records.parse(dict[int, str], original.result()), records.parse(dict[int, str], copy)
 
     def _read_sequences(self) -> list[tuple[str, int, bool]]:
-        # The view pg_sequences hides the value of a sequence that was set, but not called since.
+        # Each sequence is queried directly, because the view pg_sequences shows no value while is_called is false.
         sql = f"""SELECT format('SELECT json_build_array(%L, last_value, is_called) FROM %s', name, name)
             FROM {RELATIONS} WHERE relkind = 'S' \\gexec"""
         lines = self.old.run(self.source.sql(sql)).split("\n")
@@ -278,5 +290,5 @@ class PostgresFollower:
 
 
 def _quote_json(value: object) -> str:
-    """Return a value as an SQL literal of JSON, which has only printable ASCII characters whatever the value is."""
+    """Encode a value as JSON, and quote that as an SQL literal. The result has only printable ASCII characters."""
     return quote_literal(json.dumps(value))

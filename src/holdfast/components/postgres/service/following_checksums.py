@@ -1,8 +1,9 @@
-"""Compare a table with its copy while the old site writes to it, without a lock on either side.
+"""Compare a table on the old server with its replicated copy, without locks and while the table is being written to.
 
-Rows are grouped by the hash of their key, and each group has a checksum. Both sides are read at almost the same
-moment, so few groups differ because of changes in transit. Those groups are read again, in finer groups, and finally
-row by row. A row is in order once both sides agree on it, or once replication has rewritten its copy.
+Rows are grouped by the hash of their key, and each group has a checksum. The table and its copy are read at almost
+the same moment, so only a few groups differ because of changes that are not replicated yet. The differing groups are
+split into smaller groups and compared again, until each group is a single row. A row counts as correct if both
+servers agree on it, or if its copy changes between two passes, which shows that replication is updating it.
 """
 # ruff: noqa: S608
 
@@ -12,15 +13,18 @@ from dataclasses import dataclass
 from .following_source import KEY_COLUMNS, RELATIONS
 from .roles import quote_identifier
 
-# For each reading, the mask that turns the hash of a key into its group. With 63 bits, a group is a single key.
-MASKS = tuple(2**bits - 1 for bits in (10, 17, 63, 63, 63, 63))
-# Changes in transit do not explain more differing groups than this. The limit also bounds memory.
-MAX_GROUPS = 10_000
+# One bit mask for each pass. A row's group is the hash of its key ANDed with the mask, so more bits make smaller
+# groups. With 63 bits, a group is a single row.
+GROUP_MASKS = tuple(2**bits - 1 for bits in (10, 17, 63, 63, 63, 63))
+# If more groups than this differ, replication lag cannot be the cause, and the comparison stops. This also limits
+# the use of memory.
+MAX_DIFFERING_GROUPS = 10_000
 _COLUMNS = "SELECT attname FROM pg_attribute WHERE attrelid = relation.oid AND attnum > 0 AND NOT attisdropped"
 TABLES_SQL = f"""SELECT coalesce(json_agg(json_build_object('name', name, 'columns', ARRAY({_COLUMNS}),
     'key', ARRAY({_COLUMNS} AND attnum = ANY ({KEY_COLUMNS}))) ORDER BY name), '[]')
 FROM {RELATIONS} WHERE relkind = 'r';"""
 
+# The checksum of each group, by group number.
 Checksums = Mapping[int, str]
 
 
@@ -38,13 +42,16 @@ def _build_hash_sql(columns: Sequence[str]) -> str:
     return f"('x' || left(md5(convert_to({row_text}, 'UTF8')), 16))::bit(64)::bigint"
 
 
-def _build_checksums_sql(table: Table, mask: int, former_mask: int, former_groups: Collection[int]) -> str:
-    """Return the query for the checksums of the groups within ``former_groups``. Sort order has no effect on it."""
+def _build_checksums_sql(table: Table, mask: int, previous_mask: int, previous_groups: Collection[int]) -> str:
+    """Return the query that computes a checksum for each group of rows. The order of the rows does not matter.
+
+    Only the rows in ``previous_groups`` are read. In the first pass ``previous_mask`` is 0, and all rows are read.
+    """
     key_hash = _build_hash_sql(table.key or table.columns)
-    groups = ",".join(map(str, former_groups))
+    groups = ",".join(map(str, previous_groups))
     return f"""SELECT coalesce(json_object_agg(number, checksum), '{{}}') FROM (
         SELECT {key_hash} & {mask}, count(*) || ' ' || sum({_build_hash_sql(table.columns)}) FROM ONLY {table.name}
-        WHERE {former_mask} = 0 OR {key_hash} & {former_mask} = ANY ('{{{groups}}}'::bigint[])
+        WHERE {previous_mask} = 0 OR {key_hash} & {previous_mask} = ANY ('{{{groups}}}'::bigint[])
         GROUP BY 1) AS groups (number, checksum);"""
 
 
@@ -53,19 +60,20 @@ def count_differences(
 ) -> int:
     """Return a lower bound for the number of rows that differ; 0 if the table and its copy are equal.
 
-    ``read_both`` runs a query on the old and the new side at once. ``catch_up`` waits until all changes that the old
-    side has committed so far have been applied.
+    ``read_both`` runs a query on the old and the new server at the same time. ``catch_up`` waits until the new server
+    has applied all changes that the old server has committed so far.
     """
-    former_mask = 0
-    suspects: set[int] = set()
-    former_copy: Checksums = {}
-    for mask in MASKS:
-        original, copy = read_both(_build_checksums_sql(table, mask, former_mask, suspects))
-        suspects = {group for group in {*original, *copy} if original.get(group) != copy.get(group)}
-        if mask == former_mask:
-            suspects = {group for group in suspects if copy.get(group) == former_copy.get(group)}
-        if not suspects or len(suspects) > MAX_GROUPS:
+    previous_mask = 0
+    differing_groups: set[int] = set()
+    previous_copy: Checksums = {}
+    for mask in GROUP_MASKS:
+        original, copy = read_both(_build_checksums_sql(table, mask, previous_mask, differing_groups))
+        differing_groups = {group for group in {*original, *copy} if original.get(group) != copy.get(group)}
+        if mask == previous_mask:
+            # Disregard the rows that replication has updated since the previous pass.
+            differing_groups = {group for group in differing_groups if copy.get(group) == previous_copy.get(group)}
+        if not differing_groups or len(differing_groups) > MAX_DIFFERING_GROUPS:
             break
-        former_mask, former_copy = mask, copy
+        previous_mask, previous_copy = mask, copy
         catch_up()
-    return len(suspects)
+    return len(differing_groups)

@@ -1,6 +1,7 @@
-"""The old server's side of a live import: sessions there, the changes that it needs, and its fence.
+"""Build the commands that run on the old server during a live import, which copies a database by logical replication.
 
-Everything that an import creates, on either side, has the name that `import_name` returns.
+The commands publish the database, undo the publishing, and set up the *fence*, which refuses the application's logins
+once the cluster takes over. Everything that an import creates, on either server, is named by `import_name`.
 """
 # ruff: noqa: S608
 
@@ -12,9 +13,9 @@ from .roles import make_verifier, quote_identifier, quote_literal
 from .sessions import PSQL_OPTIONS, SUPERUSER
 
 NAME_PREFIX = "holdfast_import_"
-# With these settings, a value has the same text on every server.
+# With these settings, every server converts a given value to the same text.
 TEXT_SETTINGS = "-c TimeZone=UTC -c lc_monetary=C"
-# Like `pinned.SUPERUSER_SESSION`, for servers as old as version 14.
+# The equivalent of `pinned.SUPERUSER_SESSION` for the old server, whose version may be as low as 14.
 _SESSION_SETTINGS = (
     "client_encoding=UTF8", "standard_conforming_strings=on", "search_path=", "role=none", "jit=off",
     "DateStyle=ISO,MDY", "IntervalStyle=postgres", "extra_float_digits=1", "bytea_output=hex", "row_security=off",
@@ -23,9 +24,11 @@ _SESSION_SETTINGS = (
     "local_preload_libraries=", "idle_in_transaction_session_timeout=0", "idle_session_timeout=0",
 )  # fmt: skip
 SOURCE_SESSION = " ".join((*(f"-c {setting}" for setting in _SESSION_SETTINGS), TEXT_SETTINGS))
-# The fence is a library that does not exist, and that every new session of the database must load. Clients see this
-# name in their error. CONNECTION LIMIT 0 would let in a site that logs in as a superuser, ALLOW_CONNECTIONS false
-# would shut out the cluster too, and a session can override default_transaction_read_only.
+# The fence sets session_preload_libraries to a library that does not exist, so every new session fails. The library's
+# name is a sentence, because clients see it in their error message. The obvious alternatives do not work:
+# - CONNECTION LIMIT 0 does not apply to an application that logs in as a superuser.
+# - ALLOW_CONNECTIONS false would shut out the cluster too.
+# - A session can override default_transaction_read_only.
 FENCE_LIBRARY = "this database has moved to a Holdfast cluster"
 
 # The application's relations, with their qualified ``name``. Those of extensions and of Holdfast are left out.
@@ -40,10 +43,10 @@ KEY_COLUMNS = """(SELECT indkey FROM pg_index WHERE indrelid = relation.oid AND 
 _LACKS_IDENTITY = f"(relreplident <> 'f' AND {KEY_COLUMNS} IS NULL)"
 IDENTITY_IS_GENERATED = f"""EXISTS (SELECT FROM pg_attribute WHERE attrelid = relation.oid AND attgenerated <> ''
     AND NOT attisdropped AND coalesce(attnum = ANY ({KEY_COLUMNS}), true))"""
-# If such a table were published, its UPDATE and DELETE statements would fail.
+# True for a table whose rows replication cannot identify. Publishing it would make its UPDATEs and DELETEs fail.
 _UNPUBLISHABLE = f"({_LACKS_IDENTITY} OR {IDENTITY_IS_GENERATED})"
-# A statement that waits for an exclusive lock blocks the site's queries, so it gives up soon. Autovacuum yields its
-# lock after deadlock_timeout.
+# The lock timeout is short, because a statement that waits for an exclusive lock blocks the application's queries.
+# deadlock_timeout is shorter still, because autovacuum gives up a conflicting lock only after that time.
 _SHORT_LOCK_WAITS = "SET lock_timeout = '500ms'; SET deadlock_timeout = '100ms';"
 
 
@@ -54,14 +57,14 @@ def import_name(job: FollowJob) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A database on the old server. With ``bin_dir`` "" and ``port`` 0, the defaults of its `psql` apply."""
+    """A database on the old server. A ``port`` of 0 means the default port, and an empty ``bin_dir`` means PATH."""
 
     database: str
     port: int = 0
     bin_dir: str = ""
 
     def command(self, program: str, *args: str, stdin: str = "", timeout_s: float = 60.0) -> Command:
-        """Return the command that runs a client program as the superuser. It passes the fence."""
+        """Return the command that runs a client program as the superuser, bypassing the fence."""
         options = f"{SOURCE_SESSION} -c lock_timeout=5s -c session_preload_libraries="
         environment = ("env", f"PGDATABASE={self.database}", f"PGOPTIONS={options}")
         path = f"{self.bin_dir}/{program}" if self.bin_dir else program
@@ -74,9 +77,11 @@ class Source:
 
 
 def build_setting_undo(source: Source, parameter: str, former_value: str | None) -> Command:
-    """Return the command that undoes ALTER SYSTEM. ``former_value`` is that in postgresql.auto.conf, if any.
+    """Return the command that undoes the import's ALTER SYSTEM for a parameter.
 
-    The setting stays while another import needs it. With any logical slot, a lower wal_level would prevent a start.
+    ``former_value`` is the value that postgresql.auto.conf had before, if any. The command does nothing while another
+    import has a replication slot. It does not lower wal_level while any logical slot exists, because the server would
+    then fail to start.
     """
     slot_prefix = "" if parameter == "wal_level" else NAME_PREFIX
     action = f"RESET {parameter}" if former_value is None else f"SET {parameter} = {quote_literal(former_value)}"
@@ -86,8 +91,8 @@ def build_setting_undo(source: Source, parameter: str, former_value: str | None)
         SELECT pg_reload_conf();""")
 
 
-def build_publishing(source: Source, job: FollowJob, system_identifier: str) -> SourceChange:
-    """Return the change that publishes the database. ``system_identifier`` is that of the new cluster."""
+def build_publication_change(source: Source, job: FollowJob, system_identifier: str) -> SourceChange:
+    """Return the change that publishes the database. ``system_identifier`` identifies the new cluster."""
     name = import_name(job)
     return SourceChange(
         f"create a role, a schema, a publication, event triggers and a replication slot, all named {name}, "
@@ -100,7 +105,8 @@ def build_publishing(source: Source, job: FollowJob, system_identifier: str) -> 
 def _build_bookkeeping_sql(name: str, password: str) -> str:
     """Return the script that creates the role, the schema and an empty publication, unless they exist.
 
-    The event triggers note schema changes, and unpublish a table that loses its key before an UPDATE can fail.
+    The script also creates event triggers, which record schema changes. If a table loses its key, they remove the
+    table from the publication, because its UPDATE statements would otherwise fail.
     """
     return f"""
 SELECT to_regrole('{name}') IS NULL AS is_new \\gset
@@ -109,7 +115,7 @@ BEGIN;
 CREATE ROLE {name} LOGIN REPLICATION BYPASSRLS IN ROLE pg_read_all_data;
 SELECT format('GRANT CONNECT ON DATABASE %I TO {name}', current_database())
     WHERE NOT has_database_privilege('{name}', current_database(), 'CONNECT') \\gexec
--- Any library that exists takes the place of the fence's.
+-- This role bypasses the fence, because its own setting overrides the database's. Any existing library would do.
 ALTER ROLE {name} SET session_preload_libraries = plpgsql;
 CREATE SCHEMA {name};
 CREATE TABLE {name}.marker AS SELECT 0::bigint AS number, 0::float8 AS written_s;
@@ -153,7 +159,8 @@ def build_is_published_sql(name: str) -> str:
 
 
 def _build_publication_sql(name: str) -> str:
-    # FOR ALL TABLES would also publish a later table that has no key. Partitions are published one by one.
+    # Tables and partitions are added one by one. FOR ALL TABLES would also publish tables that are created later,
+    # even if they have no key.
     tables = f"{RELATIONS} WHERE relkind = 'r' AND relpersistence = 'p'"
     return f"""{_SHORT_LOCK_WAITS}
 INSERT INTO {name}.former_identities SELECT oid, relreplident FROM {tables} AND {_LACKS_IDENTITY}
@@ -166,7 +173,8 @@ SELECT 'ALTER PUBLICATION {name} ADD TABLE ' || string_agg('ONLY ' || name, ', '
 
 
 def _build_removal_sql(name: str, system_identifier: str) -> str:
-    # The slots go first, because only they can harm the server. The first copy of each table has a slot of its own.
+    # The slots are dropped first, because a leftover slot can fill the disk. Besides the main slot, PostgreSQL
+    # creates one slot (pg_…_sync_…) for the initial copy of each table.
     return f"""
 SELECT to_regrole('{name}') IS NOT NULL AS is_prepared \\gset
 \\if :is_prepared
@@ -190,7 +198,10 @@ COMMIT;
 
 
 def build_fence_bypass_sql(name: str) -> str:
-    """Return the query for the roles that have their own value of the fence's parameter; "all" for the database."""
+    """Return the query for the roles that would bypass the fence, because they set session_preload_libraries.
+
+    A setting that applies to all roles is reported as "all".
+    """
     return f"""SELECT coalesce(rolname, 'all') FROM pg_db_role_setting LEFT JOIN pg_roles ON oid = setrole,
         unnest(setconfig) AS setting WHERE setting ^@ 'session_preload_libraries='
         AND rolname IS DISTINCT FROM '{name}'
@@ -203,7 +214,7 @@ IS_FENCED = f"""EXISTS (SELECT FROM pg_db_role_setting JOIN pg_database ON oid =
 
 
 def build_fence(source: Source, name: str) -> Fence:
-    """Return the commands that refuse logins to the database and end its sessions, and that allow logins again."""
+    """Return the fence's commands: one refuses logins and ends all sessions, and the other allows logins again."""
     alter_database = f"ALTER DATABASE {quote_identifier(source.database)}"
     close = f"""
 DO $$ BEGIN
@@ -215,7 +226,7 @@ END $$;
 DO $$
 DECLARE
     database_oid oid := (SELECT oid FROM pg_database WHERE datname = current_database());
-    -- A session that is just starting may have read the former settings. Only its lock shows it.
+    -- A session that is just starting may have missed the fence. It is in pg_locks, but not yet in pg_stat_activity.
     pids int[] := ARRAY(SELECT pid FROM pg_locks WHERE classid = 'pg_database'::regclass AND objid = database_oid);
 BEGIN
     pids := pids || ARRAY(SELECT pid FROM pg_stat_activity WHERE datid = database_oid

@@ -1,4 +1,4 @@
-"""The cluster's side of a live import: sessions there, the copy of the schema, and the subscription.
+"""Build and run the cluster's SQL for a live import, which copies an old server's database by logical replication.
 
 The old server is untrusted. Its schema is loaded by the database's owner, and the subscription runs as that owner
 too. The superuser only creates, watches and drops the subscription.
@@ -22,9 +22,10 @@ from .pinned import SUPERUSER_SESSION
 from .roles import quote_identifier, quote_literal
 from .sessions import PSQL_OPTIONS, SUPERUSER
 
-# Statements that the owner may be unable to run. `following_traps.py` warns of those that matter.
-_OPTIONAL = re.compile(r"SET |COMMENT ON |CREATE POLICY |(CREATE|ALTER) EVENT TRIGGER ")
-_SKIPPED = re.compile(r"--|\\|ALTER TABLE ONLY .* REPLICA IDENTITY FULL$")
+# Statements that the database's owner may not be allowed to run, and whose errors are ignored. `following_traps.py`
+# warns the operator in advance if the old database has such policies or event triggers.
+_OPTIONAL_STATEMENT = re.compile(r"SET |COMMENT ON |CREATE POLICY |(CREATE|ALTER) EVENT TRIGGER ")
+_SKIPPED_STATEMENT = re.compile(r"--|\\|ALTER TABLE ONLY .* REPLICA IDENTITY FULL$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,8 @@ class Target:
     def run_on_source(self, sql: str, timeout_s: float) -> str:
         """Run statements on the old database, as the import's role, and return the output. Raises HostError.
 
-        This is for reading the application's tables: even planning such a query can run the application's functions.
+        The application's tables must be read this way and never as the superuser, because even planning a query on
+        them can run the application's functions.
         """
         escaped_conninfo = "".join(f"\\{byte:03o}" for byte in _build_conninfo(self.job).encode())
         return self._run(self.job.database, sql, timeout_s, f"\\connect -reuse-previous=off '{escaped_conninfo}'\n")
@@ -62,7 +64,7 @@ class Target:
 
 def _build_conninfo(job: FollowJob) -> str:
     """Return the connection string that leads through the tunnel to the old database. It contains the password."""
-    # The timeout bounds how long the session of a lost leader occupies the slot.
+    # If the cluster's leader dies, its session blocks the replication slot until wal_sender_timeout has passed.
     parameters = {
         "host": "127.0.0.1", "port": str(job.tunnel_port), "dbname": job.source_database, "user": import_name(job),
         "password": job.password, "options": f"{SOURCE_SESSION} -c wal_sender_timeout=30s",
@@ -77,7 +79,7 @@ def parse_schema(dump: str) -> list[str]:
         statements = [statement.text.decode() for statement in split_statements((dump.encode(),))]
     except DumpError as error:
         raise HostError(f"cannot read the old database's schema: {error}") from None
-    return [statement for statement in statements if not _SKIPPED.match(statement)]
+    return [statement for statement in statements if not _SKIPPED_STATEMENT.match(statement)]
 
 
 def digest_schema(statements: Sequence[str]) -> str:
@@ -86,41 +88,42 @@ def digest_schema(statements: Sequence[str]) -> str:
 
 
 def build_for_each_sql(query: str) -> str:
-    r"""Return a statement that runs the statements that a query returns. Unlike \gexec, it needs no meta-command."""
+    r"""Return a DO block that executes each row of a query's result as SQL, like psql's meta-command \gexec."""
     return f"DO $each$ DECLARE sql text; BEGIN FOR sql IN {query} LOOP EXECUTE sql; END LOOP; END $each$;"
 
 
+_DROP_SCHEMAS_QUERY = f"""SELECT format('DROP SCHEMA %I CASCADE', nspname) FROM pg_namespace
+    WHERE nspname !~ '^(pg_|information_schema$)' AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY})"""
 # Drops everything but extensions.
 CLEAR_SQL = f"""{build_for_each_sql(CLEAR_SCHEMAS_QUERY)}
-{
-    build_for_each_sql(f'''SELECT format('DROP SCHEMA %I CASCADE', nspname) FROM pg_namespace
-    WHERE nspname !~ '^(pg_|information_schema$)' AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY})''')
-}
+{build_for_each_sql(_DROP_SCHEMAS_QUERY)}
 CREATE SCHEMA IF NOT EXISTS public;
 GRANT USAGE ON SCHEMA public TO PUBLIC;
 """
 
 
-def _confine(statements: Sequence[str]) -> Iterator[str]:
-    """Wrap each statement so that it cannot end the transaction, as a dump import does."""
+def _confine_to_transaction(statements: Sequence[str]) -> Iterator[str]:
+    """Wrap each statement in a DO block, so that a COMMIT hidden in its text cannot end the transaction."""
     for statement in statements:
         text = re.sub("^CREATE SCHEMA ", "CREATE SCHEMA IF NOT EXISTS ", statement)
-        # A switchover would reset an unlogged sequence.
+        # Unlogged sequences are created as logged ones, because a switchover would reset them.
         text = re.sub("^CREATE UNLOGGED ", "CREATE ", text)
+        # A statement cannot contain its own hash, so it cannot close dollar quotes that are tagged with that hash.
         tag = sha256(text.encode()).hexdigest()[:24]
-        handler = "EXCEPTION WHEN OTHERS THEN NULL;" if _OPTIONAL.match(text) else ""
+        handler = "EXCEPTION WHEN OTHERS THEN NULL;" if _OPTIONAL_STATEMENT.match(text) else ""
         yield f"DO $a{tag}$BEGIN EXECUTE $b{tag}${text}\n$b{tag}$; {handler} END$a{tag}$;\n"
 
 
 def build_load_sql(name: str, statements: Sequence[str]) -> str:
     """Return the transaction that replaces the database's contents with empty tables that refuse writes.
 
-    Replication does not fire the triggers that refuse them. It fails under forced row security, so `set_open`
-    suspends that while the tables are closed.
+    Triggers refuse the writes until the procedure `set_open(true)` is called. Replication can still write, because it
+    does not fire triggers. However, replication fails under FORCE ROW LEVEL SECURITY, so `set_open(false)` also turns
+    that option off, and `set_open(true)` turns it on again.
     """
     create_triggers = f"""SELECT format('CREATE TRIGGER {name} BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s
         EXECUTE FUNCTION {name}.refuse_write()', name) FROM {RELATIONS} WHERE relkind IN ('r', 'p')"""
-    return f"""BEGIN; {CLEAR_SQL} {"".join(_confine(statements))}
+    return f"""BEGIN; {CLEAR_SQL} {"".join(_confine_to_transaction(statements))}
 CREATE SCHEMA {name};
 CREATE TABLE {name}.marker (number bigint, written_s float8);
 CREATE TABLE {name}.state AS SELECT true AS is_open, '{digest_schema(statements)}'::text AS schema_digest,
@@ -145,9 +148,11 @@ COMMIT;"""
 def build_subscribe_sql(job: FollowJob) -> str:
     """Return the superuser's transaction that starts the subscription on an existing slot.
 
-    - synchronous_commit: otherwise the old server would discard changes that a failover here can still lose.
-    - streaming: a large transaction is spooled here, and not on the old server's disk.
-    - password_required = false: only a superuser can then alter the subscription.
+    The reasons for the subscription's options are:
+
+    - synchronous_commit: without it, the old server would discard changes that the cluster could lose in a failover.
+    - streaming: a large transaction is buffered on the cluster's disk instead of the old server's.
+    - password_required = false: with this value, only a superuser can alter the subscription.
     """
     name = import_name(job)
     return f"""
@@ -170,11 +175,11 @@ ALTER SUBSCRIPTION {name} CONNECTION 'host=/nonexistent';
 DROP SUBSCRIPTION {name};"""
 
 
-def build_release_sql(name: str) -> str:
-    """Return the statements that remove an import's triggers and schema while the application works.
+def build_cleanup_sql(name: str) -> str:
+    """Return the statements that remove an import's triggers and schema while the application is running.
 
-    A copy that was never drained, because the old server is lost, is made usable first: its sequences continue after
-    the highest values in their columns.
+    If the old server was lost before the import could finish, the values of its sequences were never copied. In that
+    case, each sequence is first set to the highest value in its column.
     """
     set_sequences = f"""SELECT format('SELECT setval(%L, max(%2$I)) FROM %3$s HAVING max(%2$I) > 0',
             pg_get_serial_sequence(name, attname), attname, name)

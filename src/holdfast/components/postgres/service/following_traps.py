@@ -1,4 +1,8 @@
-"""Examine an old database for a live import, without changing it."""
+"""Check whether an old database can be imported by logical replication. Nothing is changed.
+
+A `Trap` is a property of the old database that endangers the import, together with its remedy. The *cutover* is the
+end of the import, when the application switches to the cluster. The old database is then *fenced*: it refuses logins.
+"""
 # ruff: noqa: S608
 
 import re
@@ -17,7 +21,7 @@ from .following_source import (
     RELATIONS,
     Source,
     build_fence_bypass_sql,
-    build_publishing,
+    build_publication_change,
     build_setting_undo,
     import_name,
 )
@@ -26,37 +30,39 @@ from .sessions import CONNECTABLE, NO_TEMPLATE
 
 # Older versions lack pg_read_all_data, and cannot stream a large transaction.
 OLDEST_VERSION = 14
-# One for the changes, two for tables that are being copied, and one that a lost leader may still occupy.
+# The import needs one replication slot for the stream of changes, and two for the tables that are being copied. A
+# fourth may still be occupied by the cluster's former leader after a failover.
 NEEDED_SLOTS = 4
 LOOPBACK = "127.0.0.1"
-USE_DUMP = "import a dump instead"
-_ADD_KEY = "add a primary key, such as: ALTER TABLE … ADD id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY"
+USE_DUMP_REMEDY = "import a dump instead"
+_ADD_KEY_REMEDY = "add a primary key, such as: ALTER TABLE … ADD id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY"
 _TABLES = f"SELECT name FROM {RELATIONS} WHERE relkind = 'r'"
 _HAS_ROLE_POLICY = "oid IN (SELECT polrelid FROM pg_policy WHERE polroles <> '{0}')"
 
-# Each trap has a query for the names of the objects that it concerns. They replace {} in its problem.
-OMISSIONS = {
-    Trap("replication omits {}", f"store them in bytea columns or in files, or {USE_DUMP}"):
+# The following dicts map each trap to a query that returns the names of the affected objects. A trap applies if its
+# query returns any rows. The names then replace the {} in the trap's text.
+UNREPLICATED_DATA = {
+    Trap("replication omits {}", f"store them in bytea columns or in files, or {USE_DUMP_REMEDY}"):
         "SELECT 'large objects' FROM pg_largeobject_metadata LIMIT 1",
     Trap("replication omits the rows of unlogged tables: {}", "run ALTER TABLE … SET LOGGED"):
         f"{_TABLES} AND relpersistence = 'u'",
-    Trap("replication omits the rows of extensions' tables: {}", f"move those rows by hand, or {USE_DUMP}"): (
+    Trap("replication omits the rows of extensions' tables: {}", f"move those rows by hand, or {USE_DUMP_REMEDY}"): (
         """SELECT relid::regclass::text FROM pg_extension, unnest(extconfig, extcondition) AS config (relid, filter)
         WHERE CASE WHEN (SELECT relkind FROM pg_class WHERE oid = relid) = 'r' THEN query_to_xml(
             format('SELECT FROM %s %s LIMIT 1', relid::regclass, filter), false, true, '')::text <> '' END"""
     ),
 }  # fmt: skip
 _REFUSALS = {
-    Trap("tables without a key have a column that cannot be compared, such as json: {}", _ADD_KEY):
+    Trap("tables without a key have a column that cannot be compared, such as json: {}", _ADD_KEY_REMEDY):
         "SELECT unnest(current_setting('holdfast.incomparable')::text[])",
-    Trap("replication cannot identify rows by a generated column, in: {}", _ADD_KEY):
+    Trap("replication cannot identify rows by a generated column, in: {}", _ADD_KEY_REMEDY):
         f"{_TABLES} AND {IDENTITY_IS_GENERATED}",
     Trap("triggers or rules would fire again on the copy, in: {}", "enable them without ALWAYS or REPLICA"):
         f"""{_TABLES} AND oid IN (SELECT tgrelid FROM pg_trigger WHERE tgenabled IN ('A', 'R')
             UNION SELECT ev_class FROM pg_rewrite WHERE ev_enabled IN ('A', 'R'))""",
     Trap("forced row security depends on roles, which are not imported: {}", "write the policies for PUBLIC"):
         f"{_TABLES} AND relforcerowsecurity AND {_HAS_ROLE_POLICY}",
-    Trap("the application's account cannot create foreign servers: {}", f"drop them, or {USE_DUMP}"):
+    Trap("the application's account cannot create foreign servers: {}", f"drop them, or {USE_DUMP_REMEDY}"):
         "SELECT srvname FROM pg_foreign_server",
     Trap("subscriptions would write to the database after the cutover: {}", "disable them"): (
         """SELECT subname FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid
@@ -67,10 +73,10 @@ _REFUSALS = {
         f"SELECT current_database() WHERE {IS_FENCED}",
     Trap("with synchronous_standby_names = {}, commits could wait for the cluster", "name the standbys"):
         "SELECT setting FROM current_setting('synchronous_standby_names') AS setting WHERE strpos(setting, '*') > 0",
-    **OMISSIONS,
+    **UNREPLICATED_DATA,
 }  # fmt: skip
 _WARNINGS = {
-    Trap("each UPDATE or DELETE scans the whole copy of these tables without a key: {}", _ADD_KEY):
+    Trap("each UPDATE or DELETE scans the whole copy of these tables without a key: {}", _ADD_KEY_REMEDY):
         f"{_TABLES} AND {KEY_COLUMNS} IS NULL AND reltuples > 10000",
     Trap("the application will own these tables, and so bypass their row security: {}",
          "if it relies on the policies, run ALTER TABLE … FORCE ROW LEVEL SECURITY"):
@@ -92,8 +98,9 @@ _WARNINGS = {
     Trap("materialized views are refreshed shortly before the cutover, not copied: {}", "refresh them again later"):
         f"SELECT name FROM {RELATIONS} WHERE relkind = 'm' AND relispopulated",
 }  # fmt: skip
-# Only the parser knows whether a type has an equality operator, with all the arrays, domains and records in it.
-# The query is not planned, because that could run the application's functions.
+# Finds the tables without a key whose rows cannot be compared, because a column's type has no equality operator.
+# Types can be nested in arrays, domains and records, so the script lets the parser decide: it prepares a SELECT
+# DISTINCT on each table. That statement is never planned, because planning could run the application's functions.
 _FIND_INCOMPARABLE_SQL = f"""
 DO $$ DECLARE table_name text; tables text[] := ARRAY[]::text[]; BEGIN
     FOR table_name IN {_TABLES} AND {KEY_COLUMNS} IS NULL AND NOT EXISTS (
@@ -163,7 +170,11 @@ class OldContents:
 
 @dataclass(frozen=True, slots=True)
 class NewCluster:
-    """The new cluster, the schema of each extension in the application's database, and those its owner can add."""
+    """The cluster that receives the import.
+
+    - ``extensions``: the schema of each extension that the application's database already has.
+    - ``creatable_extensions``: the extensions that the database's owner can create without a superuser.
+    """
 
     version: int
     system_identifier: str
@@ -178,10 +189,10 @@ def examine(job: FollowJob, old: Shell, target: Target) -> Examination:
     source = Source(_choose_database(job, server), int(server.settings["port"]), server.bin_dir)
     summary = f"PostgreSQL {server.version}"
     if not OLDEST_VERSION <= server.version <= cluster.version:
-        trap = Trap(f"the cluster can follow PostgreSQL {OLDEST_VERSION} to {cluster.version} only", USE_DUMP)
+        trap = Trap(f"the cluster can follow PostgreSQL {OLDEST_VERSION} to {cluster.version} only", USE_DUMP_REMEDY)
         return Examination(source.database, source.port, summary, 0, refusals=(trap,))
     contents = records.parse(OldContents, old.run(source.sql(_CONTENTS_SQL)))
-    refusals = _REFUSALS | _build_own_refusals(job, server, cluster)
+    refusals = _REFUSALS | _build_job_refusals(job, server, cluster)
     return Examination(
         source.database,
         source.port,
@@ -189,7 +200,10 @@ def examine(job: FollowJob, old: Shell, target: Target) -> Examination:
         contents.size_bytes,
         refusals=(*find_traps(old, source, refusals, _FIND_INCOMPARABLE_SQL), *_check_extensions(contents, cluster)),
         warnings=find_traps(old, source, _WARNINGS),
-        changes=(*_plan_settings(old, source, server), build_publishing(source, job, cluster.system_identifier)),
+        changes=(
+            *_plan_settings(old, source, server),
+            build_publication_change(source, job, cluster.system_identifier),
+        ),
         facts={"bin_dir": server.bin_dir},
         address=server.address,
     )
@@ -216,8 +230,8 @@ def _choose_database(job: FollowJob, server: OldServer) -> str:
     return candidates[0]
 
 
-def _build_own_refusals(job: FollowJob, server: OldServer, cluster: NewCluster) -> dict[Trap, str]:
-    """Return the refusals whose queries depend on the import."""
+def _build_job_refusals(job: FollowJob, server: OldServer, cluster: NewCluster) -> dict[Trap, str]:
+    """Return more entries like those of `_REFUSALS`, whose queries contain values of this particular import."""
     name, address = import_name(job), server.address or LOOPBACK
     return {
         Trap("the fence needs session_preload_libraries, which is set for: {}", "set it in postgresql.conf instead"):
@@ -258,9 +272,11 @@ def _plan_settings(old: Shell, source: Source, server: OldServer) -> Iterator[So
     def undo(parameter: str) -> tuple[Command, ...]:
         return (build_setting_undo(source, parameter, server.altered_settings.get(parameter)),)
 
-    df = Command(("df", "--block-size=1M", "--output=avail", f"{server.settings['data_directory']}/pg_wal/"))
-    free_mb = records.parse(int, old.run(df).strip().rpartition("\n")[2])
-    if not 0 <= int(server.settings["max_slot_wal_keep_size"]) <= free_mb // 2:
+    df_command = Command(("df", "--block-size=1M", "--output=avail", f"{server.settings['data_directory']}/pg_wal/"))
+    free_mb = records.parse(int, old.run(df_command).strip().rpartition("\n")[2])
+    # A negative value means no limit.
+    slot_limit_mb = int(server.settings["max_slot_wal_keep_size"])
+    if slot_limit_mb < 0 or slot_limit_mb > free_mb // 2:
         statements = f"ALTER SYSTEM SET max_slot_wal_keep_size = '{free_mb // 3}MB'; SELECT pg_reload_conf();"
         description = "limit the WAL that replication slots keep to a third of the free disk (max_slot_wal_keep_size)"
         yield SourceChange(description, (source.sql(statements),), undo("max_slot_wal_keep_size"))

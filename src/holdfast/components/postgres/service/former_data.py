@@ -1,7 +1,8 @@
 """When a restore runs on the leader, keep the former data until the cluster has accepted the restored data.
 
-The former data is moved to a folder that is named after the restore. The dcs records which restores were accepted,
-so after a crash the member can tell whether to start with the former data or with the restored data.
+The former data is moved to a folder that is named after the restore. The dcs (Patroni's distributed
+configuration store) records which restores were accepted. So after a crash, this host can tell whether to start with
+the former data or with the restored data.
 """
 
 from pathlib import Path

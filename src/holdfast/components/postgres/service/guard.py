@@ -35,8 +35,9 @@ from .postmaster import PID_LINE, read_pid_file_number, send_signal
 POLL_S, RETRY_S = 0.5, 1.0
 # The time that the server gets for a clean shutdown, which avoids a rewind later. A server that takes longer is
 # waiting for the disk, and is killed.
-SHUTDOWN_S = 2.0
-# The dcs key with the Unix time at which a leader last stepped down because of a stalled disk or postmaster.
+SHUTDOWN_TIMEOUT_S = 2.0
+# A key in the dcs, Patroni's distributed configuration store. It holds the Unix time at which a leader last stepped
+# down because of a stalled disk or postmaster.
 STEPPED_DOWN_KEY = "stepped-down"
 # The minimum time between two such step-downs. If the next leader stalls as well, the load is the cause, and
 # another failover would not help.
@@ -47,7 +48,7 @@ DISK_FAULT_PREFIX, DISK_FAULT_VALID_S = "sick-disk/", 8.0
 # Temporary files are checked when the disk has less free space than this, because a sort can write this much between
 # two polls.
 TEMP_RESERVE_MIB = 256
-# A postmaster answers this request before it checks accounts, locks, limits or disks.
+# This request serves as a ping, because a postmaster answers it before it checks accounts, locks, limits or disks.
 SSL_REQUEST = bytes.fromhex("0000000804d2162f")
 # The postmaster counts as hung only if several short probes fail in a row. A pause of the whole machine fails only
 # one probe, so it is not mistaken for a hang.
@@ -70,10 +71,13 @@ def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collecti
         if member["state"] == "streaming" and member["name"] not in faulty_members
     ]
     max_lag_bytes = config.get("maximum_lag_on_failover", 2**20)
-    # A synchronous standby can take over regardless of its lag. Patroni reports an unknown lag as a string.
-    if not any(
-        member["role"] != "replica" or member.get("lag") in range(max_lag_bytes + 1) for member in healthy_replicas
-    ):
+
+    def can_take_over(member: Json) -> bool:
+        is_synchronous = member["role"] != "replica"
+        # `in range` is used instead of `<=`, because Patroni reports an unknown lag as a string.
+        return is_synchronous or member.get("lag") in range(max_lag_bytes + 1)
+
+    if not any(can_take_over(member) for member in healthy_replicas):
         return "no replica could take over"
     required_standbys = config.get("synchronous_node_count", 1) if config.get("synchronous_mode_strict") else 0
     return "" if len(healthy_replicas) > required_standbys else "the next leader would lack a synchronous standby"
@@ -106,10 +110,10 @@ def try_record_step_down(dcs: Dcs) -> str:
 def step_down(facts: MemberFacts, dcs: Dcs) -> None:
     """Stop Patroni, kill the server if it lingers, and release the leader key. Raises DcsError, OSError."""
     data = Path(facts.data)
-    if patroni_pid := commands.read_main_pid(facts.unit, SHUTDOWN_S):
+    if patroni_pid := commands.read_main_pid(facts.unit, SHUTDOWN_TIMEOUT_S):
         with suppress(ProcessLookupError):
             os.kill(patroni_pid, signal.SIGTERM)
-    if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
+    if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_TIMEOUT_S, 0.1):
         with suppress(FileNotFoundError, ValueError, IndexError):
             # There is no need to wait for the killed processes to exit. They acknowledge no more commits, even
             # while they are still blocked on the disk.
@@ -196,7 +200,8 @@ def main(facts_path: str) -> None:
     The facts file is read again for each fault, because it changes when hosts are added or removed.
     """
     data, hang_event = Path(read_facts(facts_path).data), threading.Event()
-    disk, last_message, retry_at_s = DiskMonitor(data), "", 0.0
+    disk = DiskMonitor(data)
+    last_message, retry_at_s = "", 0.0
     run_in_background(watch_postmaster, facts_path, hang_event)
     disk.start()
     for _ in polls(FOREVER, POLL_S):

@@ -1,4 +1,4 @@
-"""Write the leader's heartbeat, and build the report that a member sends to the other site.
+"""Write the leader's heartbeat, and build the report that a database server sends to the other site of its cluster.
 
 The *heartbeat* is a table row in which the leader regularly records its timeline, its host and the time. A standby
 site computes its lag from that row.
@@ -60,13 +60,16 @@ def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
     server is down. Errors are ignored, because a full disk must not keep this member from reporting.
     """
     with suppress(OSError):
-        if records.read_or(list[object], path, [])[:-1] != heartbeats[:-1]:
+        saved_heartbeats = records.read_or(list[object], path, [])
+        # The last entry is not compared: it belongs to the current timeline, and changes with every heartbeat.
+        if saved_heartbeats[:-1] != heartbeats[:-1]:
             records.write(path, heartbeats, 0o600)
 
 
 def beat_and_report(facts: MemberFacts, term: int) -> Report:
-    """Write a heartbeat if this member leads, and return its report for the given term.
+    """Write a heartbeat if this server is the leader, and return the server's report.
 
+    ``term`` is a number that rises with every switch between the two sites.
     Raises HostError or OSError while the server is down.
     """
     connection_args = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
@@ -75,7 +78,7 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
     wal_dir = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal_dir.iterdir())
-    # An empty history file only reserves its timeline number (`recovery.py`).
+    # Empty history files are skipped. `recovery.py` creates them only to keep timeline numbers from being reused.
     history_files = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size]
     recent_history_files = history_files[-MAX_TIMELINES:]
     # The last line of a timeline's history file has the parent timeline, and the LSN of the fork from that parent.
@@ -84,6 +87,13 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in fork_lines.items()}
     oldest_lsn = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
     details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest_lsn))
-    position, last_commit_s = [row["timeline"], row["lsn"]], row["until"] or 0.0
-    transaction_count, is_fenced = row["transactions"] or 0, False
-    return Report(term, row["writes"], is_fenced, row["follows"], position, last_commit_s, details, transaction_count)
+    return Report(
+        term,
+        accepts_writes=row["writes"],
+        fenced=False,
+        is_following=row["follows"],
+        position=[row["timeline"], row["lsn"]],
+        complete_until=row["until"] or 0.0,
+        details=details,
+        transactions=row["transactions"] or 0,
+    )

@@ -1,6 +1,7 @@
 """Manage the temporary role for a trial import: postgres-tool import_account FACTS create|drop NAME
 
-The role owns a database of the same name, and cannot connect to any other. `create` reads the password from stdin.
+A trial import tests a dump by loading it into a temporary database. The role owns that database, has the same name,
+and cannot connect to any other database. `create` reads the password from stdin.
 """
 
 import secrets
@@ -46,15 +47,15 @@ def create(facts: MemberFacts, name: str, password: str) -> None:
 
 
 def drop(facts: MemberFacts, name: str) -> None:
-    """Remove the role and its database, if this member leads. Raises HostError."""
+    """Remove the role and its database, if this server is the leader. Raises HostError."""
     if not name.endswith(TRIAL_SUFFIX):
         raise HostError(f"{name} is not a trial database")
-    if not extensions.read_server(facts).is_replica:
+    if not extensions.read_server_state(facts).is_replica:
         member_sql(facts, DROP_SQL, TIMEOUT_S, name=name)
 
 
 def main(facts_path: str, verb: str, name: str) -> None:
-    """Run a verb. Raises HostError, OSError."""
+    """Run `create` or `drop`, as ``verb`` says. Raises HostError, OSError."""
     if verb == "create":
         create(read_facts(facts_path), name, sys.stdin.read())
     else:

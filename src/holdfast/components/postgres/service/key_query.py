@@ -1,8 +1,13 @@
-"""The psql script that measures how much of their range the sequences of a database have used."""
+"""The psql script that measures how close each sequence of a database is to running out of values."""
 
-# Prints the `key` rows of `database_inspection.py`. A sequence ends at its own limit, or at that of the narrowest
-# column that stores its values: one that it fills, or a foreign key to such a column. Reading a sequence locks it
-# until the end of the transaction, so they are read in batches that cannot fill the server's lock table.
+# Prints a JSON row ["key", {"name": …, "share": …, "left": …}] for each of the sequences that are closest to their
+# end. "share" is the used fraction of the sequence's range, and "left" is the number of remaining values.
+#
+# The range is limited by the sequence's own maximum, and by the type of every column that stores its values. Those
+# are the columns that the sequence fills, and the foreign keys that refer to them.
+#
+# Reading a sequence locks it until the end of the transaction. The sequences are therefore read in batches of 200,
+# so that the server's lock table cannot overflow.
 KEYS_SCRIPT = r"""
 WITH filled (sequence, relation, attnum) AS (
     SELECT objid, refobjid, refobjsubid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'i'

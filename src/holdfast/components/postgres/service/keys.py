@@ -1,4 +1,4 @@
-"""Report the fullest keys of this member's databases, for `holdfast status`."""
+"""Report the auto-incremented keys (ID columns) that are closest to running out of values, for `holdfast status`."""
 
 import json
 import time
@@ -15,8 +15,9 @@ TIMEOUT_S = 20.0
 
 
 def measure_keys(facts: MemberFacts) -> dict[str, float]:
-    """Return the used share of the fullest keys of all databases. Raises HostError."""
-    # Applications cannot create databases, so leaving out odd names hides none of theirs.
+    """Return the used fraction of each key's range, for the keys that are closest to their end. Raises HostError."""
+    # Names with special characters are skipped, because they are not safe in \connect. An application's database
+    # never has such a name, as applications cannot create databases.
     query = rf"SELECT datname FROM pg_database WHERE {CONNECTABLE} AND {NO_TEMPLATE} AND datname ~ '^\w+$'"  # noqa: S608
     databases = set(member_sql(facts, query, TIMEOUT_S).split()) - {"postgres"}
     script = "".join(f"\\connect {database}\n{KEYS_SCRIPT}" for database in databases)
@@ -24,7 +25,10 @@ def measure_keys(facts: MemberFacts) -> dict[str, float]:
 
 
 def report_keys(facts: MemberFacts) -> None:
-    """Renew the report that the probe reads, if that is due. Raises HostError, OSError, ValueError."""
+    """Measure the keys if the next scan is due, and write the result to a file that the health probe reads.
+
+    Raises HostError, OSError, ValueError.
+    """
     report_file, started_s = Path(facts.maintenance_dir, "limits"), time.monotonic()
     report = read_json(str(report_file))
     if started_s < report.get("next_scan_s", 0):

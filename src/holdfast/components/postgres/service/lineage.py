@@ -1,8 +1,9 @@
 """Check that restored data is an earlier state of the current data, in a cluster that has or had two sites.
 
 A site that was declared lost may keep running and archiving WAL, perhaps under the same timeline number and from the
-same LSN as the site that took over. PostgreSQL cannot distinguish that abandoned WAL from the real WAL. But the
-heartbeat table in the restored data shows which host wrote each timeline.
+same LSN as the site that took over. PostgreSQL cannot distinguish that abandoned WAL from the real WAL. But every
+leader regularly records its timeline, its host and the time in a *heartbeat* table. That table is part of the
+restored data, and shows which host wrote each timeline.
 """
 
 from collections.abc import Callable, Iterable
@@ -46,8 +47,10 @@ def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[s
 
     ``target_s`` is the recovery target as a Unix time. Returns () if no timeline ended before that time.
     """
-    for heartbeat, (next_timeline, next_host, _) in reversed(list(pairwise(sorted(heartbeats)))):
+    consecutive_pairs = list(pairwise(sorted(heartbeats)))
+    for heartbeat, next_heartbeat in reversed(consecutive_pairs):
         _, _, timeline_end_s = heartbeat
+        next_timeline, next_host, _ = next_heartbeat
         if timeline_end_s < target_s:
             return ("--lineage", records.to_json(Lineage(heartbeat, (next_timeline, next_host))))
     return ()
