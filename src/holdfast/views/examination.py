@@ -16,7 +16,7 @@ from holdfast.runner.examination import Examination
 from holdfast.views.page import Line, as_page, columns, make_line, remedy_line
 from holdfast.views.status import headline, mode_lines
 from holdfast.views.text import clean, counted, format_list, unique
-from holdfast.views.traffic import format_age, traffic_lines
+from holdfast.views.traffic import format_past_time, traffic_lines
 
 WIDTH = 120
 # The widths that are reserved for a line's indentation, and for the column of component names.
@@ -110,9 +110,9 @@ def _section_lines(title: str, leads: Sequence[Lead], limit: int, now_s: float) 
 def _describe_lead(lead: Lead, now_s: float) -> str:
     hosts = format_list(sorted(lead.hosts), limit=4)
     if lead.kind == "log":
-        return f"{format_age(now_s, lead.age_s or 0)} {lead.evidence[0]} on {hosts}: {lead.summary}"
+        return f"{format_past_time(now_s, lead.age_s or 0)} {lead.evidence[0]} on {hosts}: {lead.summary}"
     if lead.kind == "change":
-        return f"{format_age(now_s, lead.age_s or 0)} on {hosts}: {lead.summary}"
+        return f"{format_past_time(now_s, lead.age_s or 0)} on {hosts}: {lead.summary}"
     # The summary is about the first host only.
     other_hosts = lead.hosts[1:]
     return lead.summary + (f" (similar on {format_list(other_hosts, limit=4)})" if other_hosts else "")

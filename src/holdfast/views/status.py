@@ -61,10 +61,13 @@ class StatusView:
 
 def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
-    has_trouble = any(application.shared_troubles for application in status.traffic)
-    hint = _DIAGNOSE_HINT if has_trouble else _RUNBOOK_HINT
-    runbook = () if status.health == HEALTHY and not has_trouble else (remedy_line(hint),)
-    return (*_violation_lines(status.violations), *_problem_lines(list_problems(status)), *runbook)
+    lines = [*_violation_lines(status.violations), *_problem_lines(list_problems(status))]
+    are_visitors_affected = any(application.shared_troubles for application in status.traffic)
+    if are_visitors_affected:
+        lines.append(remedy_line(_DIAGNOSE_HINT))
+    elif status.health != HEALTHY:
+        lines.append(remedy_line(_RUNBOOK_HINT))
+    return tuple(lines)
 
 
 def headline(status: Status) -> Line:
@@ -79,7 +82,7 @@ def headline(status: Status) -> Line:
         line.append("".join(f", standby {layer} {lag_s:.0f} s behind" for layer, lag_s in status.behind_s.items()))
     hosts = counted(len(_list_hosts(status)), "host")
     line.append(f"   {counted(len(status.members), 'member')} on {hosts}: {_format_state_counts(status)}")
-    return Line(line.append(f"   design {status.digest[:12]}", "dim"), 2)
+    return Line(line.append(f"   design {status.digest[:12]}", "dim"), hang=2)
 
 
 def _format_state_counts(status: Status) -> str:
@@ -103,10 +106,12 @@ def _member_cell(reading: Reading | None) -> Text:
     if not reading.available:
         return Text(NOT_AVAILABLE, "dim")
     marker = STATE_SYMBOLS[reading.state]
-    label = reading.role or ("" if reading.state is State.OK else reading.state.value)
-    style = "" if reading.role else marker.style
-    if reading.role in LEADING_ROLES:
-        style = "bold"
+    if reading.role:
+        label = reading.role
+        style = "bold" if reading.role in LEADING_ROLES else ""
+    else:
+        label = "" if reading.state is State.OK else reading.state.value
+        style = marker.style
     return Text.assemble(marker, (f" {label}", style))
 
 
@@ -190,7 +195,7 @@ def _problems_on(host: str, readings: Mapping[Member, Reading]) -> Iterable[Prob
 
 
 def mode_lines(status: Status) -> Iterable[Line]:
-    """Yield a line for each application that is not open, with the edge hosts that say so."""
+    """Yield a line for each application that is not open to visitors, with the edge hosts that report this."""
     hosts_by_mode = group_by_key(
         ((fact.removeprefix(MODE_FACT_PREFIX), mode), member.host)
         for member, reading in status.members

@@ -22,6 +22,9 @@ from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, 
 from holdfast.views.text import counted, format_list, unique
 from holdfast.views.topology import format_promises, format_spread
 
+_LABEL_LINE_HEIGHT = 15
+# The mean width of a character in a badge or in the legend.
+_SMALL_CHAR_WIDTH = 6.6
 _FAILED_STATES = (State.DOWN, State.UNKNOWN)
 _HEALTH_STATE: Mapping[str, State] = {
     cluster_status.HEALTHY: State.OK,
@@ -58,20 +61,21 @@ def _draw_body(
     design: Design, layout: PictureLayout, status: Status | None, readings: Mapping[Member, Reading]
 ) -> Iterable[str]:
     """Yield all elements below the heading."""
-    holder = status.vip_holder if status else ""
+    vip_holder = status.vip_holder if status else ""
     yield from (_draw_zone(name, box) for name, box in layout.zones.items())
     yield from _draw_row_labels(design, layout)
     yield from _draw_entry_point(design, layout, status)
     for host, box in layout.cards.items():
-        yield _draw_host(design, host, box, _failed_host_state(host, readings), host == holder)
+        yield _draw_host(design, host, box, _failed_host_state(host, readings), holds_vip=host == vip_holder)
     yield from _draw_peer_links(design, layout)
     yield from _draw_links(design, layout, readings)
     yield from (_draw_member(design, layout, member, readings.get(member)) for member in layout.boxes)
     yield from (_draw_chip(member, box, readings.get(member)) for member, box in layout.chips.items())
-    yield from _draw_legend(layout, bool(readings))
+    yield from _draw_legend(layout, shows_states=bool(readings))
 
 
 def _make_document(design: Design, layout: PictureLayout, parts: Iterable[str], top: float = 0) -> str:
+    """Wrap ``parts`` in an SVG document. A nonzero ``top`` crops the heading's area, and omits the design's name."""
     width, height = f"{layout.width:g}", f"{layout.height - top:g}"
     title = xml(f"Topology of {design.spec.name}")
     hosts = counted(len(design.spec.hosts), "host")
@@ -101,7 +105,8 @@ def _draw_heading(design: Design, layout: PictureLayout, status: Status | None) 
 
 def _draw_health(layout: PictureLayout, status: Status) -> str:
     caption = status.health.upper()
-    pill = Box(layout.width - MARGIN - 40 - 9 * len(caption), 24, 40 + 9 * len(caption), 30)
+    pill_width = 40 + 9 * len(caption)
+    pill = Box(layout.width - MARGIN - pill_width, 24, pill_width, 30)
     shape = rect(pill, f"pill {_HEALTH_STATE[status.health]}", 15)
     return shape + text(pill.centre_x, pill.y + 19.5, caption, "pill-name", "middle")
 
@@ -116,23 +121,29 @@ def _draw_zone(name: str, box: Box) -> str:
 
 def _draw_row_labels(design: Design, layout: PictureLayout) -> Iterable[str]:
     """Yield the labels to the left of the rows. Adjacent rows of one layer share a label."""
-    for label, components in groupby(layout.rows, key=partial(row_label, design)):
+    for label_words, components in groupby(layout.rows, key=partial(row_label, design)):
         row_tops = [layout.rows[component] for component in components]
         top, bottom = row_tops[0], row_tops[-1] + BOX_HEIGHT
-        first_y = (top + bottom) / 2 + 4 - 7.5 * (len(label) - 1)
-        lines = [text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label)]
+        # Each word gets its own line, and the lines are centred vertically on the rows.
+        first_y = (top + bottom) / 2 + 4 - _LABEL_LINE_HEIGHT * (len(label_words) - 1) / 2
+        lines = [
+            text(MARGIN, first_y + _LABEL_LINE_HEIGHT * index, truncate(word, 12), "label")
+            for index, word in enumerate(label_words)
+        ]
         if lines:
             yield "".join(lines) + path(f"M{MARGIN + LABELS_WIDTH - 12:g} {top:g}V{bottom:g}", "bracket")
 
 
 def _draw_entry_point(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
+    """Yield the box for the address at which visitors arrive, and an arrow from it to each public host."""
     public_members = find_public_members(design)
     if not public_members:
         return
-    box, holder = layout.entry_point, status.vip_holder if status else ""
+    box = layout.entry_point
+    holder = status.vip_holder if status else ""
     # The arrow to the holder of the floating address is drawn last, so that it lies on top.
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
-        yield _draw_entry_arrow(box, layout.cards[host], host, host == holder)
+        yield _draw_entry_arrow(box, layout.cards[host], host, holds_vip=host == holder)
     ports_by_kind = {
         kind: numbers
         for member in public_members
@@ -152,7 +163,9 @@ def _draw_entry_point(design: Design, layout: PictureLayout, status: Status | No
 def _entry_caption(design: Design, status: Status | None) -> str:
     if not design.spec.edge.vip:
         return "no floating address"
-    return f"floating address, on {truncate(status.vip_holder, 14) or 'no host'}" if status else "floating address"
+    if not status:
+        return "floating address"
+    return f"floating address, on {truncate(status.vip_holder, 14) or 'no host'}"
 
 
 def _draw_entry_arrow(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
@@ -185,7 +198,8 @@ def _draw_host(design: Design, host: str, box: Box, failed_state: State | None, 
 
 
 def _draw_badge(right: float, y: float, caption: str, class_: str = "badge") -> str:
-    box = Box(right - 14 - 6.6 * len(caption), y, 14 + 6.6 * len(caption), 16)
+    caption_width = _SMALL_CHAR_WIDTH * len(caption)
+    box = Box(right - 14 - caption_width, y, 14 + caption_width, 16)
     return rect(box, class_, 8) + text(box.centre_x, y + 11.8, caption, "badge-name", "middle")
 
 
@@ -212,7 +226,9 @@ def _draw_links(design: Design, layout: PictureLayout, readings: Mapping[Member,
         yield path(
             curve_path(points, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
         )
-    for x, y, component in dict.fromkeys((*points.end_point(link), link.server.component) for link in drawn_links):
+    # A dot marks each point at which links arrive at a server.
+    link_ends = unique((points.end_point(link), link.server.component) for link in drawn_links)
+    for (x, y), component in link_ends:
         yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue_class(layout, component)}")
 
 
@@ -243,7 +259,7 @@ def _draw_detail(design: Design, member: Member, box: Box, reading: Reading | No
     """
     role = reading.role if reading else ""
     if role in design.components[member.component].leading.roles:
-        return _draw_badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)
+        return _draw_badge(box.x + 32 + _SMALL_CHAR_WIDTH * len(role), box.y + 25, role)
     bad_state = reading.state.value if reading and reading.state is not State.OK else ""
     label = role or bad_state or _format_ports(design, member)
     return text(box.x + 18, box.y + 36, truncate(label, 20), "detail") if label else ""
@@ -257,8 +273,9 @@ def _format_ports(design: Design, member: Member) -> str:
 def _member_tooltip(member: Member, reading: Reading | None) -> str:
     if reading is None:
         return member.name
-    parts = [member.name, reading.state_label, *([reading.role] if reading.role else [])]
-    return ", ".join(parts) + (f": {reading.reason}" if reading.reason else "")
+    role_suffix = f", {reading.role}" if reading.role else ""
+    reason_suffix = f": {reading.reason}" if reading.reason else ""
+    return f"{member.name}, {reading.state_label}{role_suffix}{reason_suffix}"
 
 
 def _draw_reading_symbol(x: float, y: float, reading: Reading | None) -> str:
@@ -287,9 +304,9 @@ def _draw_legend(layout: PictureLayout, shows_states: bool) -> Iterable[str]:
     x = float(MARGIN)
     for label, css_classes in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
         yield path(f"M{x:g} {y - 4:g}h26", css_classes) + text(x + 33, y, label, "small")
-        x += 54 + 6.6 * len(label)
+        x += 54 + _SMALL_CHAR_WIDTH * len(label)
     if not shows_states:
         return
     for state in State:
         yield _draw_state_symbol(x + 6, y - 4, state) + text(x + 17, y, state.value, "small")
-        x += 38 + 6.6 * len(state.value)
+        x += 38 + _SMALL_CHAR_WIDTH * len(state.value)

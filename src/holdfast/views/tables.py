@@ -34,7 +34,9 @@ def _run_row(run: RunSummary) -> tuple[Text, ...]:
 def _result_cell(result: str) -> Text:
     if not result:
         return Text("still running, or interrupted", "yellow")
-    return Text(clean(result.splitlines()[0]), {"done": "green", "interrupted": "yellow"}.get(result, "red"))
+    # Any other result is an error message.
+    style = {"done": "green", "interrupted": "yellow"}.get(result, "red")
+    return Text(clean(result.splitlines()[0]), style)
 
 
 def explain_lines(settings: Iterable[Setting]) -> RenderableType:

@@ -13,6 +13,8 @@ from holdfast.model.event import Event
 
 stdout_console = Console()
 stderr_console = Console(stderr=True, highlight=False)
+# The ANSI escape sequences that move the cursor up one line and erase that line.
+_ERASE_PREVIOUS_LINE = "\x1b[1A\x1b[2K"
 _CONTROL_CHARS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
@@ -50,7 +52,7 @@ def print_event(event: Event) -> None:
         if not event.is_progress:
             say(event.text)
         return
-    erase_sequence = "\x1b[1A\x1b[2K" if event.is_progress else ""
+    erase_sequence = _ERASE_PREVIOUS_LINE if event.is_progress else ""
     sys.stderr.write(erase_sequence + strip_control_chars(event.text)[: stderr_console.width - 1] + "\n")
 
 

@@ -10,7 +10,8 @@ T = TypeVar("T")
 
 def clean(text: str) -> str:
     """Return text as one line without control characters, so that server output cannot control the terminal."""
-    printable = "".join(char if category(char)[0] != "C" else " " for char in text)
+    # The Unicode categories that begin with "C" hold the control characters and other unprintable characters.
+    printable = "".join(" " if category(char).startswith("C") else char for char in text)
     return " ".join(printable.split())
 
 
@@ -26,6 +27,7 @@ def counted(number: int, noun: str) -> str:
 
 def plural(noun: str) -> str:
     """Return the plural of a regular English noun."""
+    # Nouns such as "standby", "relay" and "key" keep their y.
     return f"{noun[:-1]}ies" if noun.endswith("y") and not noun.endswith(("by", "ay", "ey")) else f"{noun}s"
 
 

@@ -20,10 +20,11 @@ def topology_text(design: Design, width: int = WIDTH) -> str:
     """Return the topology as text, no wider than ``width`` unless long names prevent that."""
     component_order = row_components(design)
     boxes = [_zone_box(design, zone, component_order) for zone in list_zones(design)]
+    box_rows = wrap_into_rows(boxes, width_of=lambda box: len(box[0]), width=width, gap=_GAP)
     sections = [
         [_title(design), f"promised: {format_promises(design.spec.promises)}"],
         _entry_lines(design),
-        [line for row in wrap_into_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _side_by_side(row)],
+        [line for row in box_rows for line in _side_by_side(row)],
         _table("Connections between machines", _flow_rows(design)),
         _table("On the same machine", _local_rows(design)),
     ]
@@ -73,7 +74,9 @@ def _zone_box(design: Design, zone: str, component_order: tuple[str, ...]) -> li
     """Return the box of a zone, with its name in the top border and its hosts stacked inside."""
     body: list[str] = []
     for host in hosts_in(design, zone):
-        body += ([""] if body else []) + _host_lines(design, host, component_order)
+        if body:
+            body.append("")
+        body += _host_lines(design, host, component_order)
     inner_width = max(len(zone) + 2, *(len(line) for line in body))
     top = f"┌─ {zone} {'─' * (inner_width - len(zone) - 1)}┐"
     return [top, *(f"│ {line:<{inner_width}} │" for line in body), f"└{'─' * (inner_width + 2)}┘"]
@@ -100,17 +103,22 @@ def _table(title: str, rows: Iterable[Sequence[str]]) -> list[str]:
 
 
 def _flow_rows(design: Design) -> Iterator[tuple[str, str, str]]:
+    """Yield the ports, the purpose and the direction of each kind of connection between machines."""
     all_hosts = [host.name for host in design.spec.hosts]
     for reason, flows in group_by_key((flow.reason, flow) for flow in design.flows).items():
         ports = ", ".join(map(str, sorted({flow.port for flow in flows})))
         sources = {flow.source for flow in flows}
         # The source "" stands for clients outside the cluster.
-        origin = (", ".join(flows[0].networks) or "anywhere") if "" in sources else format_hosts(sources, all_hosts)
+        if "" in sources:
+            origin = ", ".join(flows[0].networks) or "anywhere"
+        else:
+            origin = format_hosts(sources, all_hosts)
         targets = format_hosts((flow.target for flow in flows), all_hosts)
         yield f"{flows[0].protocol} {ports}", reason, f"{origin} ──▶ {targets}"
 
 
 def _local_rows(design: Design) -> Iterator[tuple[str, str, str]]:
+    """Yield the ports, the purpose and the hosts of each kind of connection within one machine."""
     hosts_by_use = group_by_key(
         ((link.ports, f"{link.client.component} uses {link.kind} of {link.server.component}"), link.client.host)
         for link in collect_links(design)

@@ -1,4 +1,7 @@
-"""One line for each application: what its customers get now."""
+"""Format each application's current traffic: its request rate, response time and troubles.
+
+A trouble is a bad outcome of requests, such as a server error, that is unusually frequent now.
+"""
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
@@ -11,21 +14,29 @@ from holdfast.views.page import Line, columns
 from holdfast.views.symbols import STATE_SYMBOLS
 from holdfast.views.text import clean
 
+_MAX_DETAILED_TROUBLES = 2
+
 
 def traffic_lines(traffic: Iterable[Traffic], with_details: bool = False) -> tuple[Line, ...]:
     """Return a line for each application. ``with_details`` adds one for each trouble, with its paths and hosts."""
     return columns((row for application in traffic for row in _rows(application, with_details)), indent=2)
 
 
-def format_age(now_s: float, age_s: float) -> str:
-    """Return the local time of day at ``age_s`` before the Unix time ``now_s``, with the date if that differs."""
+def format_past_time(now_s: float, age_s: float) -> str:
+    """Format the moment ``age_s`` before the Unix time ``now_s`` in local time, with its date unless it is today."""
     now, moment = (datetime.fromtimestamp(time_s).astimezone() for time_s in (now_s, now_s - age_s))
     return f"{moment:%H:%M:%S}" if moment.date() == now.date() else f"{moment:%Y-%m-%d %H:%M}"
 
 
 def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text]]:
     troubles = application.troubles
-    state = State.DEGRADED if application.shared_troubles else State.UNKNOWN if application.has_dropped else State.OK
+    if application.shared_troubles:
+        state = State.DEGRADED
+    elif application.has_dropped:
+        # Far fewer requests arrive than usual, which may or may not be a fault.
+        state = State.UNKNOWN
+    else:
+        state = State.OK
     name = Text.assemble(STATE_SYMBOLS[state], " ", (application.application, "bold"))
     summary = application.describe_load()
     if application.is_unreachable:
@@ -34,18 +45,17 @@ def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text
         yield name, Text(summary)
     elif with_details:
         yield name, Text(summary)
-        yield from (
-            (Text(), Text(clean(f"{_describe(trouble, application.at_s)}: {_locate(trouble)}")))
-            for trouble in troubles[:2]
-        )
+        for trouble in troubles[:_MAX_DETAILED_TROUBLES]:
+            yield Text(), Text(clean(f"{_describe(trouble, application.at_s)}: {_format_location(trouble)}"))
     else:
         yield name, Text(clean(f"{summary}; {_describe(troubles[0], application.at_s)}"))
 
 
 def _describe(trouble: Trouble, now_s: float) -> str:
+    # Without a usual share, no earlier requests are known, so the trouble may have begun before its first record.
     precision = "at least" if trouble.usual_share is None else "about"
-    return f"{trouble.describe()} since {precision} {format_age(now_s, trouble.onset_age_s)}"
+    return f"{trouble.describe()} since {precision} {format_past_time(now_s, trouble.onset_age_s)}"
 
 
-def _locate(trouble: Trouble) -> str:
+def _format_location(trouble: Trouble) -> str:
     return ", ".join(trouble.paths) + (f" on {', '.join(sorted(trouble.servers))}" if trouble.servers else "")
