@@ -96,7 +96,8 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
     from redis.backoff import NoBackoff
 
     connection = SSLConnection(
-        # The forwarded port leads to a router. Every router's certificate is valid for the loopback address.
+        # The port is forwarded over SSH to a router (the HAProxy in front of the cache). Every router's certificate
+        # is valid for the loopback address.
         host="127.0.0.1",
         port=address.port,
         username=address.user,

@@ -11,7 +11,8 @@ def _no_library(name: str) -> str | None:
     return None
 
 
-_original_find_library, ctypes.util.find_library = ctypes.util.find_library, _no_library
+_original_find_library = ctypes.util.find_library
+ctypes.util.find_library = _no_library
 try:
     import asyncssh
 finally:

@@ -1,4 +1,4 @@
-"""Run commands on this computer, without SSH. This is how the hypervisor of a lab is reached."""
+"""Run commands on this computer, without SSH. Drills use this to control the machines of a local lab."""
 
 import asyncio
 import contextlib
@@ -12,6 +12,9 @@ from holdfast.wire.base import WireError, single_chunk
 
 # The longest line that a command may print, in bytes.
 MAX_LINE_BYTES = 16 * 2**20
+# The exit codes that `timeout` and the shell use for these failures.
+_EXIT_TIMED_OUT = 124
+_EXIT_NOT_FOUND = 127
 
 
 class LocalWire:
@@ -22,12 +25,12 @@ class LocalWire:
         try:
             process = await _start_process(argv, stderr=PIPE)
         except OSError as error:
-            return Output(127, stderr=f"{argv[0]}: {error.strerror}")
+            return Output(_EXIT_NOT_FOUND, stderr=f"{argv[0]}: {error.strerror}")
         try:
             async with asyncio.timeout(timeout_s):
                 stdout, stderr = await process.communicate(stdin)
         except TimeoutError:
-            return Output(124, stderr=f"timed out after {timeout_s:g} s")
+            return Output(_EXIT_TIMED_OUT, stderr=f"timed out after {timeout_s:g} s")
         finally:
             await _kill_if_running(process)
         return Output(process.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))

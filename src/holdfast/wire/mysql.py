@@ -94,8 +94,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     try:
         async with asyncio.timeout(timeout_s):
             connection = await aiomysql.connect(
-                # The port is forwarded over SSH to a member or a router. Their certificates are all valid for the
-                # loopback address.
+                # The port is forwarded over SSH to a database server, or to the HAProxy in front of it. Their
+                # certificates are all valid for the loopback address.
                 host="127.0.0.1",
                 port=address.port,
                 db=address.database,
@@ -114,7 +114,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 def translate_error(error: Exception) -> RefusedError | UnansweredError:
     """Convert a driver error into a RefusedError if it has a server's error number, else into an UnansweredError."""
-    error_number, message = error.args[0] if error.args else None, format_error(error)
+    message = format_error(error)
+    error_number = error.args[0] if error.args else None
     has_error_number = isinstance(error_number, int) and not isinstance(error, OSError)
     if has_error_number and error_number and error_number not in _DRIVER_ERROR_NUMBERS:
         return RefusedError(_SQLSTATES.get(error_number, _UNKNOWN_SQLSTATE), message)

@@ -72,6 +72,8 @@ def find_identity_files(address: Address, route: Route) -> list[str] | None:
 
 
 def _read_ssh_config(address: Address, user: str, port: int) -> dict[str, Any]:
+    """Return the settings of ``~/.ssh/config`` for a machine. ``user`` may be "" and ``port`` 0 if not yet known."""
+    # For asyncssh, () selects an option's default.
     options = asyncssh.SSHClientConnectionOptions(
         config=(), host=address.destination, username=user or (), port=port or (), client_keys=None, known_hosts=None
     )
@@ -125,9 +127,8 @@ async def _connect_through_proxy(argv: tuple[str, ...]) -> AsyncIterator[socket.
             yield local_end
         except (asyncssh.ConnectionLost, ConnectionError) as error:
             stderr_file.seek(0)
-            raise ProxyError(
-                " / ".join(stderr_file.read().strip().splitlines()[-3:]) or "the proxy exited"
-            ) from error
+            last_lines = stderr_file.read().strip().splitlines()[-3:]
+            raise ProxyError(" / ".join(last_lines) or "the proxy exited") from error
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

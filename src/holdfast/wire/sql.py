@@ -128,6 +128,7 @@ class _Session:
 
     def hang_up(self) -> None:
         """Drop the connection; see `SqlSession.hang_up`."""
+        # The socket is shut down through a duplicate descriptor, because the driver still owns the original.
         with contextlib.suppress(Exception), socket.socket(fileno=os.dup(self._connection.fileno())) as sock:
             sock.shutdown(socket.SHUT_RDWR)
 
@@ -156,8 +157,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 def _connection_parameters(address: SqlAddress) -> dict[str, Any]:
     return {
-        # The port is forwarded over SSH to a member or a router. Their certificates are all valid for the loopback
-        # address.
+        # The port is forwarded over SSH to a database server, or to the HAProxy in front of it. Their certificates
+        # are all valid for the loopback address.
         "host": "127.0.0.1",
         "port": address.port,
         "dbname": address.database,

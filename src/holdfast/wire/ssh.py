@@ -17,6 +17,9 @@ from holdfast.wire.route import ProxyError, Route, dial, find_identity_files, fi
 
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
+# The exit codes that `timeout` and `ssh` use for these failures.
+_EXIT_TIMED_OUT = 124
+_EXIT_STATUS_UNKNOWN = 255
 _OPERATOR_KEYS_HINT = (
     "only keys in `ssh.operators` are tried, so that you cannot lock yourself out: add the key that the servers "
     "accept now to that list, or ask a colleague to apply the cluster file with your new key"
@@ -83,10 +86,10 @@ class SshWire:
                 self._connection.run(self._shell_command(argv), input=stdin, encoding=None), timeout_s
             )
         except TimeoutError:
-            return Output(124, stderr=f"no answer within {timeout_s:g} s")
+            return Output(_EXIT_TIMED_OUT, stderr=f"no answer within {timeout_s:g} s")
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: connection lost: {error}") from error
-        exit_code = result.exit_status if result.exit_status is not None else 255
+        exit_code = result.exit_status if result.exit_status is not None else _EXIT_STATUS_UNKNOWN
         return Output(exit_code, _decode(result.stdout), _decode(result.stderr))
 
     async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
@@ -126,8 +129,11 @@ class SshWire:
             process.stdin.write(request)
             async for line in _read_complete_lines(process.stdout):
                 if line == b"\n":
-                    # Swap with the previous idle process, which is closed below: sshd allows only ten sessions.
-                    self._idle_processes[command], process = process, self._idle_processes.get(command)
+                    # The response is complete. Keep only one idle process per command, because sshd allows only ten
+                    # sessions. If a concurrent request has left one too, the `finally` clause closes that process.
+                    surplus_process = self._idle_processes.get(command)
+                    self._idle_processes[command] = process
+                    process = surplus_process
                     return
                 yield line.decode(errors="replace").rstrip("\n")
             await self._check_exit_status(process)
@@ -198,7 +204,9 @@ async def _feed_stdin(process: asyncssh.SSHClientProcess[bytes], stdin: AsyncIte
 
 
 def _decode(data: bytes | str | None) -> str:
-    return data.decode(errors="replace") if isinstance(data, bytes) else data or ""
+    if isinstance(data, bytes):
+        return data.decode(errors="replace")
+    return data or ""
 
 
 def _last_lines(text: str) -> str:
@@ -206,7 +214,9 @@ def _last_lines(text: str) -> str:
 
 
 def _describe_error(error: Exception) -> str:
-    return (error.strerror if isinstance(error, OSError) else "") or str(error)
+    if isinstance(error, OSError) and error.strerror:
+        return error.strerror
+    return str(error)
 
 
 async def connect(address: Address) -> SshWire:
@@ -223,7 +233,9 @@ async def connect(address: Address) -> SshWire:
 
 async def _refuse_other_port(address: Address, connection: asyncssh.SSHClientConnection) -> None:
     """Raise WireError unless the connection arrived at ``address.port``, the only SSH port the firewall opens."""
-    port = _decode((await connection.run("printenv SSH_CONNECTION")).stdout).strip().rpartition(" ")[2]
+    result = await connection.run("printenv SSH_CONNECTION")
+    # The variable's last field is the server's port.
+    port = _decode(result.stdout).strip().rpartition(" ")[2]
     if port != str(address.port):
         raise WireError(
             f"{address}: ~/.ssh/config leads to port {port or 'unknown'} of its sshd, and the firewall opens only "
@@ -304,6 +316,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
     options: dict[str, Any] = {
         "host": address.destination,
         "username": route.user,
+        # None ignores ~/.ssh/config, and () reads it.
         "config": None if address.in_lab else (),
     }
     if address.key_file:
@@ -324,6 +337,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
         env=None,
         send_env=None,
         gss_host=None,
+        # With empty lists of known hosts, asyncssh leaves the decision to `_Client.validate_host_public_key`.
         known_hosts=([], [], []),
         server_host_key_algs=_host_key_algorithms(address),
         client_factory=lambda: _Client(address),
