@@ -20,7 +20,7 @@ from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.workflows.clusters import open_cluster, open_design, refuse_during_live_import
 from holdfast.workflows.following import with_live_import
-from holdfast.workflows.old_cluster import copy_secrets, describe_cluster_import
+from holdfast.workflows.old_cluster import copy_secrets, make_cluster_import
 from tests.support.layouts import LIVE_IMPORT
 
 SPEC = """\
@@ -74,7 +74,7 @@ def test_an_old_cluster_is_followed_at_its_leader(tmp_path: Path, monkeypatch: p
     readings = {member: Reading(State.OK, "leader" if member.host == "b" else "replica") for member in members}
     monkeypatch.setattr(Cluster, "observe", AsyncMock(return_value=readings))
 
-    live_import = describe_cluster_import(new, layer, old.file)
+    live_import = make_cluster_import(new, layer, old.file)
     copy_secrets(new, live_import)
     with_live_import(new, layer, live_import).vault.save()
 
@@ -85,7 +85,7 @@ def test_an_old_cluster_is_followed_at_its_leader(tmp_path: Path, monkeypatch: p
     assert [new_values[name] for name in ("app/key", "given/app/token")] == [old_values["app/key"], "a $ and a \\"]
     assert open_design(new.file).spec.live_imports["app"].cluster_file == "../old/cluster.yaml"
     with pytest.raises(UsageError, match="another running cluster"):
-        describe_cluster_import(new, layer, new.file)
+        make_cluster_import(new, layer, new.file)
 
 
 def test_the_check_finds_unsuitable_folders_and_servers(tmp_path: Path) -> None:

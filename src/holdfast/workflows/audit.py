@@ -41,4 +41,4 @@ async def _run_audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
 def _read_previous_audit(file: Path) -> dict[str, Any]:
     """Return the stored result of the last audit, or {} if there is none."""
     results = (read_json(Path(run.folder) / AUDIT_FILE) for run in reversed(past_runs(file)) if run.verb == "audit")
-    return next(filter(None, results), {})
+    return next((result for result in results if result), {})

@@ -17,18 +17,21 @@ from holdfast.workflows.clusters import site_in_charge, without_standby
 def resolve_source_folder(cluster: Cluster, source: str) -> str:
     """Return the folder in the off-site storage that the option --from selects. Raises UsageError, RunError.
 
-    ``source`` is a site's name or number. Returns "" if ``source`` is empty or names the site in charge.
+    ``source`` is a site's name or number. Returns "" if ``source`` is empty or names the site in charge, which
+    is the site that takes writes.
     """
     if not source:
         return ""
     spec = cluster.design.spec
     if not offsite_folder_of(spec):
         raise UsageError("--from needs `s3` or `sftp` in the backup layer: backups on hosts are local to their site")
-    names = [site.name for site in spec.sites]
-    if source not in names and not source.isdecimal():
-        raise UsageError(f"--from takes {' or '.join((*names, 'the number of a removed site, such as 1'))}")
-    folder = offsite_folder_of(spec.at(source) if source in names else replace(spec, site_number=int(source)))
-    return "" if folder == offsite_folder_of(spec.at(site_in_charge(cluster))) else folder
+    site_names = [site.name for site in spec.sites]
+    if source not in site_names and not source.isdecimal():
+        raise UsageError(f"--from takes {' or '.join((*site_names, 'the number of a removed site, such as 1'))}")
+    source_spec = spec.at(source) if source in site_names else replace(spec, site_number=int(source))
+    source_folder = offsite_folder_of(source_spec)
+    active_folder = offsite_folder_of(spec.at(site_in_charge(cluster)))
+    return "" if source_folder == active_folder else source_folder
 
 
 def take_backups(cluster: Cluster, yes: bool) -> None:

@@ -31,7 +31,8 @@ def apply_plan(
 
     Raises UnreachableError if a host did not answer, and UnfitError if the preflight refuses a new server.
     ``command`` names the holdfast command that is running. It is recorded in the history, and the operator is told to
-    repeat it after an interruption.
+    repeat it after an interruption. ``diffs`` shows the changes inside files in full (True), folded (None) or not at
+    all (False). ``take_over`` allows the plan to stop conflicting services that Holdfast did not install.
     """
     spec = cluster.design.spec
     require_all_hosts(plan, "nothing was changed; --without leaves a host out")
@@ -98,7 +99,8 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
             command = f"holdfast release{release_argument(spec, source.name)}"
             live_release = f"the live release ({source.digest[:12]})"
             if recipe := recipe_of(file, spec, source):
-                # One digest covers the files and the recipe, so it does not tell which of them has changed.
+                # One digest covers both the files and the recipe (the build commands), so either may have changed.
+                # The environment counts only if the recipe has `finish` commands, which read it.
                 inputs = "files, build settings or environment" if recipe.finish else "files or build settings"
                 say(f"{source.path}: its {inputs} changed after {live_release} was built: run {command}")
             else:
@@ -117,8 +119,10 @@ def store_release(file: Path, spec: Spec, source: Source) -> None:
     then only checks that the archive is intact.
     """
     _require_unchanged_source(file, spec, source)
-    files_digest, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
+    files_digest, _ = split_release_name(source.digest)
+    recipe = recipe_of(file, spec, source)
     if recipe and files_digest in recipe.built_digests(source.digest):
+        # Looking up the path verifies the archive's checksum.
         Releases.beside(file).archive_path(files_digest)
     else:
         Releases.beside(file).store(files_digest, lambda: tree_of(file, spec, source))
@@ -141,7 +145,8 @@ def build_missing_artifacts(cluster: Cluster) -> None:
                 message = f"layers.{source.name}.source: {recipe.obstacle}"
                 if not releases.history(source.name):
                     raise RunError(f"{message}\nnothing was changed")
-                # The live release may run in spite of the same obstacle, and a failed release is rolled back.
+                # An obstacle is a reason why the release will probably not run. After the first release it is only
+                # a warning: the live release may have the same obstacle, and a failed release is rolled back.
                 say(message)
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
@@ -150,7 +155,7 @@ def build_missing_artifacts(cluster: Cluster) -> None:
 def remove_from_servers(cluster: Cluster, yes: bool) -> None:
     """Take a cluster off its servers after confirmation, and keep its data. Raises UnreachableError, RunError."""
     file, design = cluster.file, cluster.design
-    refuse_during_live_import(design.spec, "", "removing the cluster")
+    refuse_during_live_import(design.spec, layer="", operation="removing the cluster")
     plan = asyncio.run(cluster.plan())
     require_all_hosts(plan, "nothing was removed; --without leaves a host out")
     if plan.moves:

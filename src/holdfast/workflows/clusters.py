@@ -47,14 +47,16 @@ def resolve_application(file: Path, spec: Spec, name: str, option: str = "--app"
 
 
 def refuse_during_live_import(spec: Spec, layer: str, operation: str) -> None:
-    """Raise UsageError if ``operation`` would disturb a live import.
+    """Raise UsageError if ``operation`` would disturb a live import (the replication of data from an old server).
 
     ``layer`` is the application or the database that the operation changes, or "" for the whole cluster.
     """
+    database_layers = [database_layer.name for database_layer in spec.of_kind("database")]
     for application in spec.live_imports.keys() & spec.layers.keys():
         database = AppOptions.of(spec.layers[application]).database
-        is_its_database = layer in (other.name for other in spec.of_kind("database")) and database in ("", layer)
-        if layer in ("", application) or is_its_database:
+        # An application that names no database layer may use any of them.
+        may_be_app_database = layer in database_layers and database in ("", layer)
+        if not layer or layer == application or may_be_app_database:
             raise UsageError(
                 f"{operation} is not possible while {application} follows an old server; "
                 "first end that with holdfast app import --cutover or --abort"
@@ -94,8 +96,10 @@ def cluster_of(
         refuse_outside_services(file, design.spec)
     else:
         refuse_lab_state(state_folder(file))
-    host_names, without = {host.name for host in design.spec.hosts}, without or ()
+    host_names = {host.name for host in design.spec.hosts}
+    without = without or ()
     vault = Vault.beside(file)
+    # The layout lists the hosts as of the last apply, so it still has those that were since removed from the file.
     layout = read_layout(vault.path.parent) if without else None
     former_hosts = layout.host_names if layout else set()
     for host in without:
@@ -159,7 +163,7 @@ def without_standby(cluster: Cluster) -> Cluster:
 
 async def keep_open(wire: Wire) -> None:
     """Keep a connection open for its forwarded ports until it is lost or the user presses Ctrl-C."""
-    while not (await wire.run(("true",))).exit_code:
+    while (await wire.run(("true",))).exit_code == 0:
         await asyncio.sleep(10)
 
 
@@ -212,7 +216,9 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     Raises LabError if the lab's machines cannot be reached from here.
     """
     folder, server = file.resolve().parent, spec.host(host)
-    address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
+    address = Address(
+        host, server.address, spec.ssh.port, spec.ssh.user, key_file=None, known_keys_file=folder / FOLDER / HOST_KEYS
+    )
     if is_lab(file):
         # While the lab is off, its addresses may lead to real servers. Offer only the lab's own key, which real
         # servers do not accept.

@@ -37,31 +37,37 @@ def translate_compose_files(
 ) -> bool:
     """Write the cluster file ``file`` and its settings files, and print what was not translated.
 
-    ``offsite`` is a further destination for backups. With ``lab_address``, a lone site without a domain runs there.
-    Returns whether no known obstacle remains. Raises KnownError, and writes nothing, if one of the files exists.
+    ``offsite`` is a further destination for backups. If there is exactly one website and it has no domain, it is
+    served at ``lab_address``, unless that is empty.
+
+    Returns True if nothing is known to prevent an apply. Raises KnownError, and writes nothing, if one of the files
+    exists.
     """
     translation = translate(_with_override(compose_files), file.parent, domain, os.environ)
     sites = [options for options in translation.layers.values() if "domains" in options]
     is_at_lab_address = bool(lab_address) and [site["domains"] for site in sites] == [[EXAMPLE_DOMAIN]]
     if is_at_lab_address:
         del sites[0]["domains"]
-    lines = translation.report.lines()
+    report_lines = translation.report.lines()
     if translation.secret_commands:
-        lines += ["Set these secrets before the first apply:", *(f"  {line}" for line in translation.secret_commands)]
-    header = "".join(f"{_as_comment(line)}\n" for line in (f"Translated from {compose_files[0].name}.", *lines))
+        report_lines.append("Set these secrets before the first apply:")
+        report_lines += [f"  {command}" for command in translation.secret_commands]
+    footer_lines = (f"Translated from {compose_files[0].name}.", *report_lines)
+    footer = "".join(f"{_as_comment(line)}\n" for line in footer_lines)
     cluster_servers = servers or lab_servers(MIN_SERVERS)
     for options in translation.layers.values():
         if "source" in options:
             options["exclude"] = read_project(file.parent / options["source"]).list_exclusions()
-    layers = format_layers(complete_layers(translation.layers, cluster_servers, offsite))
-    layers = layers.replace(EXAMPLE_DOMAIN, lab_address) if is_at_lab_address else layers
-    text = f"{first_file(cluster_name(file), cluster_servers, layers=layers)}\n{header}"
+    layers_text = format_layers(complete_layers(translation.layers, cluster_servers, offsite))
+    if is_at_lab_address:
+        layers_text = layers_text.replace(EXAMPLE_DOMAIN, lab_address)
+    text = f"{first_file(cluster_name(file), cluster_servers, layers=layers_text)}\n{footer}"
     _create_files({file: text} | {file.parent / path: content for path, content in translation.files.items()})
-    show("\n".join(lines))
+    show("\n".join(report_lines))
     say(f"wrote {file}, with this list at its end. From now on, edit that file: the Compose file is not read again.")
     if not servers:
         say("The file uses lab addresses: write your servers under `hosts`, and a free address as `vip`.")
-    if EXAMPLE_DOMAIN in layers:
+    if EXAMPLE_DOMAIN in layers_text:
         say(f"Replace {EXAMPLE_DOMAIN} with your domain.")
     try:
         open_design(file)
@@ -73,7 +79,7 @@ def translate_compose_files(
 
 
 def _with_override(files: Sequence[Path]) -> Sequence[Path]:
-    """Add compose.override.yaml to a lone compose.yaml, as Compose does."""
+    """If only one file is given, add its override file (compose.override.yaml), as Compose does."""
     override = files[0].with_name(f"{files[0].stem}.override{files[0].suffix}")
     if len(files) > 1 or not override.is_file():
         return files
@@ -82,7 +88,7 @@ def _with_override(files: Sequence[Path]) -> Sequence[Path]:
 
 
 def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Options | None) -> dict[str, Options]:
-    """Add the layers for shared volumes, elections and backups, and choose the hosts of each layer.
+    """Add the layers for shared volumes, leader election (`dcs`) and backups, and choose the hosts of each layer.
 
     ``offsite`` is a destination for backups, in addition to the servers themselves.
     """
@@ -92,20 +98,26 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
     has_data = any(options["kind"] in ("database", "files") for options in layers.values())
     placement = place_layers(servers, has_database=True)
     placement["dcs"] = placement["database"]
-    layers |= {"dcs": {"kind": "dcs"}} | ({"backup": {"kind": "backup"}} if has_data else {})
+    layers["dcs"] = {"kind": "dcs"}
+    if has_data:
+        layers["backup"] = {"kind": "backup"}
     if has_data and offsite:
         layers["backup"]["to"] = [{"hosts": backup_hosts(list(servers.hosts), "database" in layers)}, offsite]
     for name, options in layers.items():
         hosts = placement.get(options["kind"])
-        layers[name] = {key: value for key, value in options.items() if (key, value) != ("kind", name)}
-        layers[name] |= {"hosts": list(hosts)} if hosts else {}
+        layers[name] = dict(options)
+        # A layer's kind defaults to its name.
+        if options["kind"] == name:
+            del layers[name]["kind"]
+        if hosts:
+            layers[name]["hosts"] = list(hosts)
     return layers
 
 
 def format_layers(layers: Mapping[str, Options]) -> str:
     """Return the text of the layers, indented for the key ``layers`` of a cluster file."""
     yaml, stream = YAML(), StringIO()
-    # No value is folded.
+    # Prevent long values from being wrapped.
     yaml.width = 1_000_000
     yaml.indent(sequence=4, offset=2)
     for name, options in layers.items():

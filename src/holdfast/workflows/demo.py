@@ -29,8 +29,9 @@ from holdfast.workflows.lab import new_lab
 
 EXAMPLE = Path(__file__).parents[1] / "demo-files"
 DATABASE_LAYER = "database"
-# The drill that the demo runs, and how long the leader's machine stays off: long enough for a failover.
-DRILL_NAME, POWER_OFF_S = "leader-power-off", 20.0
+DRILL_NAME = "leader-power-off"
+# The leader's machine stays off for this long, which is enough for a failover.
+POWER_OFF_S = 20.0
 MAX_PROGRESS_WIDTH = 72
 
 

@@ -42,8 +42,8 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
     application = _ApplicationMaintenance(file, design)
     actions: dict[str, Maintenance] = {}
     databases = (member.component for member in members_offering(design, "sql"))
-    if database := next((name for name in databases if not is_additional_layer(design, name)), ""):
-        actions[SWITCHOVER] = Maintenance(partial(_switch_over, file, design, database))
+    if main_database := next((name for name in databases if not is_additional_layer(design, name)), ""):
+        actions[SWITCHOVER] = Maintenance(partial(_switch_over, file, design, main_database))
     if design.spec.sources:
         actions[RELEASE] = Maintenance(application.release, application.repair)
         actions[BAD_RELEASE] = Maintenance(application.release_bad_version, application.repair)
@@ -83,7 +83,8 @@ class _SiteRoundTrip:
         """Put the original site back in charge. Raises RunError if the switch fails."""
         design = self.cluster.design
         readings = await self.cluster.observe(find_term_keepers(design))
-        if self.original_site not in ("", find_site_in_charge(readings)):
+        current_site = find_site_in_charge(readings)
+        if self.original_site and self.original_site != current_site:
             await self.cluster.carry_out(
                 plan_site_switch(design, self.original_site, is_other_lost=False, readings=readings)
             )
@@ -171,7 +172,9 @@ class _ApplicationMaintenance:
             populate(digest, folder)
             new_digest = source_digest(folder)
             Releases.beside(self.file).store(new_digest, lambda: source_files(folder))
-        return release_name(new_digest, split_release_name(digest)[1])
+        # A release's name also identifies its dependencies, which stay the same.
+        _, dependencies_digest = split_release_name(digest)
+        return release_name(new_digest, dependencies_digest)
 
     def _unpack_with_marker(self, digest: str, folder: Path) -> None:
         Releases.beside(self.file).unpack(digest, folder)

@@ -67,7 +67,8 @@ def run_suite(
 
     Returns the data of the report (a Proof), and the folder into which the report was written.
     """
-    design, suite = open_design(file), "full" if is_full else "fast"
+    design = open_design(file)
+    suite = "full" if is_full else "fast"
     named_scenarios = [find_scenario(design, name) for name in drill_names]
     suite_scenarios = [scenario for scenario in scenarios(design) if is_full or scenario.is_in_fast_suite]
     environment = environment_of(file, design)

@@ -18,6 +18,7 @@ from holdfast.views.text import clean, counted, format_list
 from holdfast.workflows.changes import show_and_perform
 from holdfast.workflows.clusters import authority_file
 
+# The command name under which an import takes the cluster's lock and appears in the history.
 COMMAND = "import"
 
 
@@ -41,7 +42,7 @@ class ExistingData:
 
 
 def make_access(cluster: Cluster, fleet: Fleet, database: Database) -> DatabaseAccess:
-    """Return the means to log in to an application's database."""
+    """Return the connections and credentials for logging in to an application's database."""
     password = cluster.vault.values_for(cluster.design, authority.now())[database.terms.secret(database.name)]
     return DatabaseAccess(fleet, database, password, authority_file(cluster.file))
 
@@ -53,14 +54,20 @@ async def find_existing_data(
     folders: Iterable[tuple[UploadFolder, ...]],
     new_tables: Collection[str] | None = None,
 ) -> ExistingData:
-    """Return the tables in ``database`` and the files in ``folders``. ``new_tables`` are those of a dump."""
-    tables, folder_sentences, tables_not_in_dump = "", list[str](), list[str]()
+    """Describe the tables in ``database`` and the files in ``folders``.
+
+    Each item of ``folders`` holds one folder's copies on all hosts. ``new_tables`` names the tables in the dump that
+    is to be imported, if there is one.
+    """
+    tables_sentence = ""
+    folder_sentences: list[str] = []
+    tables_not_in_dump: list[str] = []
     if database:
         async with make_access(cluster, fleet, database).as_application() as session:
             names = await run_script(session, database.dumps.existing_tables(database.name))
         if names:
             table_summary = f"{counted(len(names), 'table')} of {database.layer} ({format_list(names)})"
-            tables = f"database {database.name} has {table_summary}"
+            tables_sentence = f"database {database.name} has {table_summary}"
         if new_tables is not None:
             # A dump may quote names that need no quotes.
             dumped_names = {name.replace('"', "") for name in new_tables}
@@ -70,10 +77,10 @@ async def find_existing_data(
             host = target.member.host
             if file_count := (await measure_folder(fleet.wires[host], target)).file_count:
                 folder_sentences.append(f"folder {target.folder} on {host} has {counted(file_count, 'file')}")
-    return ExistingData(tables, tuple(folder_sentences), tuple(tables_not_in_dump))
+    return ExistingData(tables_sentence, tuple(folder_sentences), tuple(tables_not_in_dump))
 
 
-def require_replacement(existing_data: ExistingData, replace: bool) -> None:
+def require_replace_option(existing_data: ExistingData, replace: bool) -> None:
     """Raise UsageError if there is data and the operator has not given --replace; otherwise warn of its loss."""
     if existing_data.descriptions and not replace:
         raise UsageError(

@@ -45,20 +45,22 @@ def _export_database(cluster: Cluster, database: Database, target: Path) -> None
     # Dump from the leader: a replica may be behind, and may cancel a long query.
     leaders = find_leader_hosts(cluster.design, database.layer, dict(asyncio.run(cluster.status()).members))
     say(f"dumping database {database.name}")
-    asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
+    dump_argv = (*database.terms.dump_command, database.name)
+    asyncio.run(_download(cluster, dict.fromkeys(leaders, dump_argv), target))
     row_counts = make_portable(database.dumps, target).rows
     say(f"{target.name}: {counted(len(row_counts), 'table')}, {counted(sum(row_counts.values()), 'row')}")
 
 
 def _export_files(cluster: Cluster, layer: str, upload_folders: Sequence[str], target: Path) -> None:
     say(f"packing {format_list(upload_folders)}")
-    # Each item has all the folders of one host.
-    locations = list(zip(*(find_upload_folders(cluster.design, layer, name) for name in upload_folders), strict=True))
-    commands = {folders[0].member.host: pack_command(folders) for folders in locations}
+    # Each folder exists on every host of the application. Regroup these copies into one tuple per host.
+    copies_per_folder = [find_upload_folders(cluster.design, layer, name) for name in upload_folders]
+    folders_per_host = list(zip(*copies_per_folder, strict=True))
+    commands = {folders[0].member.host: pack_command(folders) for folders in folders_per_host}
     host = retry_on_deleted_files(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(measure_archive(target).file_count, 'file')}")
-    unshared_folders = [folder.folder for folder in locations[0] if not folder.is_shared]
-    if unshared_folders and len(locations) > 1:
+    unshared_folders = [folder.folder for folder in folders_per_host[0] if not folder.is_shared]
+    if unshared_folders and len(folders_per_host) > 1:
         say(f"each host has its own {format_list(unshared_folders)}: the export has the files of host {host}")
 
 

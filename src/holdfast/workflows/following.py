@@ -1,4 +1,7 @@
-"""Begin a live import: check the old server, change it with the operator's consent, and let the cluster follow it."""
+"""Begin a live import, in which the cluster *follows* a website's old server: it continuously copies the site's data.
+
+The old server is checked first, and is then prepared for the replication with the operator's consent.
+"""
 
 import asyncio
 import json
@@ -41,10 +44,10 @@ from holdfast.workflows.existing_data import (
     back_up_database,
     back_up_files,
     find_existing_data,
-    require_replacement,
+    require_replace_option,
 )
 from holdfast.workflows.following_check import check_old_server, open_old_server, ssh_template
-from holdfast.workflows.old_cluster import copy_certificate, copy_secrets, describe_cluster_import
+from holdfast.workflows.old_cluster import copy_certificate, copy_secrets, make_cluster_import
 
 RESUME_HINT = "the old site still serves. Run the same command to continue, or holdfast app import --abort"
 _SITE_URL = re.compile(r"(https?)://([\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
@@ -52,7 +55,13 @@ _SITE_URL = re.compile(r"(https?)://([\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class OldSiteOptions:
-    """The options of ``app import --from``. Each of ``files`` is ``PATH`` or ``FOLDER=PATH``."""
+    """The options of ``app import --from``.
+
+    - ``destination``: the old server as an SSH destination, or the cluster file of an old cluster.
+    - ``files``: the old server's folders to copy, each as ``PATH`` or ``FOLDER=PATH``.
+    - ``into``: the application's folder for a ``PATH`` that is given without ``FOLDER``.
+    - ``site``: the URL of the old site.
+    """
 
     destination: str
     database: str = ""
@@ -64,7 +73,7 @@ class OldSiteOptions:
 def start_following(
     file: Path, app: str, options: OldSiteOptions, *, replace_data: bool, plan: bool, yes: bool
 ) -> None:
-    """Begin a live import, or continue one whose beginning was interrupted. With ``plan``, only check.
+    """Begin a live import, or resume its setup after an interruption. With ``plan``, only check the old server.
 
     Raises UsageError, RunError, WireError.
     """
@@ -72,17 +81,18 @@ def start_following(
     spec = cluster.design.spec
     layer = spec.layers[resolve_application(file, spec, app)]
     _require_suitable_cluster(cluster, layer)
-    live_import = _find_or_describe_import(cluster, layer, options)
+    live_import = _find_or_make_import(cluster, layer, options)
     is_new = layer.name not in spec.live_imports
     record = None if is_new else asyncio.run(_read_record(cluster, live_import))
     if record and (record.is_aborting or record.state == cutover.COMMITTED):
         option = "--abort" if record.is_aborting else "--cutover"
         raise UsageError(f"this import has ended: finish it with holdfast app import {option}")
     if not record or record.state == cutover.PREPARING:
-        # The draft has a vault of its own, because a backup saves that of the cluster.
+        # The draft is the cluster with the import added. It gets a separate Vault object, because the backups below
+        # save the vault of `cluster`, which must not record the import yet.
         draft = with_live_import(cluster_of(file, cluster.design), layer, live_import)
-        is_named = bool(options.database or live_import.cluster_file) or not is_new
-        check = asyncio.run(check_old_server(cluster, draft, layer, is_named))
+        is_database_known = bool(options.database or live_import.cluster_file) or not is_new
+        check = asyncio.run(check_old_server(cluster, draft, layer, is_database_known))
         show_plain("\n".join(check_lines(check.live_import, check.server, check.database, check.warnings)))
         if check.refusals:
             raise RunError("\n".join((*trap_lines(check.refusals), "nothing was changed")))
@@ -90,15 +100,16 @@ def start_following(
             say("the check has passed; nothing was changed")
             return
         existing_data = asyncio.run(_find_data(cluster, live_import))
-        require_replacement(existing_data, replace_data or not is_new)
+        require_replace_option(existing_data, replace_data or not is_new)
         confirm(f"Make these changes to {live_import.address}, and let {layer.name} follow it?", yes)
         if is_new and spec.of_kind("backup"):
             if existing_data.tables:
                 back_up_database(cluster, find_database(cluster.design, layer.name).layer)
             if existing_data.folders:
                 back_up_files(cluster, layer.name)
-        # What the first check found stays, because the changes since then may hide it.
-        live_import = check.live_import if is_new else live_import
+        # A resumed import keeps the results of its first check, because the old server has been changed since then.
+        if is_new:
+            live_import = check.live_import
         cluster = with_live_import(draft, layer, live_import)
         if live_import.cluster_file:
             copy_secrets(cluster, live_import)
@@ -123,7 +134,8 @@ def with_live_import(cluster: Cluster, layer: Layer, live_import: LiveImport | N
     else:
         for name in (names.key_secret, names.password_secret):
             vault.set_operator_secret(name, "")
-    live_imports = {name: entry for name, entry in {**spec.live_imports, layer.name: live_import}.items() if entry}
+    imports_by_layer = {**spec.live_imports, layer.name: live_import}
+    live_imports = {name: entry for name, entry in imports_by_layer.items() if entry is not None}
     design = make_design(replace(spec, live_imports=live_imports, imported_layers=vault.imported_layers))
     return replace(cluster_of(cluster.file, design), vault=vault, excluded_hosts=cluster.excluded_hosts)
 
@@ -146,8 +158,8 @@ def _require_suitable_cluster(cluster: Cluster, layer: Layer) -> None:
             raise RunError("the cluster differs from its file: run holdfast apply first")
 
 
-def _find_or_describe_import(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> LiveImport:
-    """Return the import in progress, or else a new one, which lacks the results of the check."""
+def _find_or_make_import(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> LiveImport:
+    """Return the import in progress, or else a new one, whose remaining fields `check_old_server` fills in."""
     old_file = Path(options.destination) if options.destination.endswith((".yaml", ".yml")) else None
     if running := cluster.design.spec.live_imports.get(layer.name):
         if old_file:
@@ -159,24 +171,27 @@ def _find_or_describe_import(cluster: Cluster, layer: Layer, options: OldSiteOpt
             raise UsageError(f"{layer.name} already follows {running.address}: run holdfast app import --abort")
         return running
     if not old_file:
-        return asyncio.run(_describe_import(cluster, layer, options))
+        return asyncio.run(_make_import(cluster, layer, options))
     if options.database or options.files or options.into:
         raise UsageError(f"{old_file} names the database and the folders: leave out --database, --files and --into")
-    live_import = describe_cluster_import(cluster, layer, old_file)
+    live_import = make_cluster_import(cluster, layer, old_file)
     return replace(live_import, site_url=_resolve_site(options.site, cluster.design.spec) or live_import.site_url)
 
 
-async def _describe_import(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> LiveImport:
+async def _make_import(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> LiveImport:
     spec = cluster.design.spec
     address = parse_destination(options.destination, ssh_template(cluster))
     if options.database and not has_database(cluster.design, layer.name):
         raise UsageError(f"--database: layer {layer.name} uses no database")
-    folders, address = _map_folders(cluster, layer, options), resolve(address)
+    folders = _map_folders(cluster, layer, options)
+    address = resolve(address)
     if not (folders or has_database(cluster.design, layer.name)):
         raise UsageError(f"nothing to import: {layer.name} has no database, so give --files")
-    if address.address in (spec.edge.vip, *(ip for host in spec.hosts for ip in (host.address, host.public))):
+    if _is_cluster_address(spec, address.address):
         raise UsageError(f"--from {options.destination} leads to this cluster: give the old server's IP address")
-    await (await connect(address)).close()
+    # Connect once, so that the server's SSH host key is stored.
+    wire = await connect(address)
+    await wire.close()
     return LiveImport(
         application=layer.name,
         token=secrets.token_hex(4),
@@ -186,14 +201,19 @@ async def _describe_import(cluster: Cluster, layer: Layer, options: OldSiteOptio
         ssh_port=address.port,
         ssh_user=address.user,
         host_key=KnownKeys(address.known_keys_file).get(address.address),
-        # Until the check has found the database, any name makes the design include the database's password.
+        # The layer's name is a placeholder until the check finds the real database. The name must not be empty, or
+        # the design would have no password for the old database.
         database=(options.database or layer.name) if has_database(cluster.design, layer.name) else "",
         folders=folders,
     )
 
 
+def _is_cluster_address(spec: Spec, address: str) -> bool:
+    return address == spec.edge.vip or any(address in (host.address, host.public) for host in spec.hosts)
+
+
 def _map_folders(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> dict[str, str]:
-    """Return the paths on the old server, by the application's folders. Raises UsageError."""
+    """Map each of the application's folders to its path on the old server. Raises UsageError."""
     folders = {}
     for text in options.files:
         name, _, path = text.rpartition("=")
@@ -209,7 +229,10 @@ def _map_folders(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> dic
 
 
 def _resolve_site(url: str, spec: Spec) -> str:
-    """Return the URL with a port, and with an IP address, because the site's name will lead to the cluster."""
+    """Return the old site's URL with an explicit port, and an IP address in place of the host name.
+
+    The name cannot be used, because DNS will later point it to the cluster.
+    """
     if not url:
         return ""
     if not (match := _SITE_URL.fullmatch(url)):
@@ -219,12 +242,14 @@ def _resolve_site(url: str, spec: Spec) -> str:
         address = socket.gethostbyname(name)
     except OSError as error:
         raise UsageError(f"--site {url}: {error}") from error
-    if address in (spec.edge.vip, *(ip for host in spec.hosts for ip in (host.address, host.public))):
+    if _is_cluster_address(spec, address):
         raise UsageError(f"--site {url} leads to this cluster: give the old site's IP address")
-    return f"{scheme}://{address}:{port or (443 if scheme == 'https' else 80)}"
+    default_port = 443 if scheme == "https" else 80
+    return f"{scheme}://{address}:{port or default_port}"
 
 
 async def _read_record(cluster: Cluster, live_import: LiveImport) -> Record | None:
+    """Return the import's state as the old server has recorded it, or None if the server has no record yet."""
     async with open_old_server(cluster, live_import) as old_server:
         return await old_server.read_record()
 
@@ -239,24 +264,24 @@ async def _find_data(cluster: Cluster, live_import: LiveImport) -> ExistingData:
 
 async def _prepare_old_server(cluster: Cluster, layer: Layer, examination: Examination | None) -> None:
     live_import = cluster.design.spec.live_imports[layer.name]
-    key_text = KEY_TEXT.format(
-        cluster.vault.values_for(cluster.design, authority.now())[ImporterNames(layer).key_secret]
-    )
-    public_key = load_pem_private_key(key_text.encode(), None).public_key()
+    secret_values = cluster.vault.values_for(cluster.design, authority.now())
+    key_text = KEY_TEXT.format(secret_values[ImporterNames(layer).key_secret])
+    public_key = load_pem_private_key(key_text.encode(), password=None).public_key()
     async with (
         cluster.hold_lock(COMMAND) as fleet,
         open_old_server(cluster, live_import) as old_server,
     ):
         await state.check_up_to_date(fleet, cluster.vault.path.parent)
-        # Record the import first, so that --abort finds everything that follows.
+        # Record the import first, so that --abort can undo all of the changes below.
         await cluster.save_state(cluster.make_context(fleet), COMMAND)
         await old_server.install(public_key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode())
-        for change in examination.changes if examination else ():
+        database_changes = examination.changes if examination else ()
+        for change in database_changes:
             say(f"{live_import.address}: {change.description}")
             await old_server.make_change(change)
 
 
 async def _start_copy(cluster: Cluster, live_import: LiveImport) -> None:
-    """Let the importers begin. This comes after the apply, which has stopped the application's workers."""
+    """Start copying the data. Call this only after the apply has stopped the application's workers."""
     async with open_old_server(cluster, live_import) as old_server:
         await old_server.call(Record, "start")

@@ -1,4 +1,8 @@
-"""The read-only check before a live import: the old server, its database, and whether the cluster can take them."""
+"""The read-only check before a live import, in which the cluster continuously copies a website from its old server.
+
+The check covers the old server, its database, and the cluster's network access and disk space. Each problem that it
+finds is a `Trap`: a description and a remedy.
+"""
 
 import asyncio
 from contextlib import AbstractAsyncContextManager
@@ -37,7 +41,7 @@ from holdfast.workflows.clusters import (
 
 
 def ssh_template(cluster: Cluster) -> Address:
-    """Return the address from which that of the old server is derived; see `parse_destination`."""
+    """Return the address of the cluster's first host, whose SSH settings are reused for the old server."""
     return address_of(cluster.file, cluster.design.spec, cluster.design.spec.hosts[0].name)
 
 
@@ -51,7 +55,10 @@ def open_old_server(cluster: Cluster, live_import: LiveImport) -> AbstractAsyncC
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The result of the read-only check. ``database`` is None if the application has no database."""
+    """The result of the read-only check.
+
+    ``database`` is None if the application has no database. ``refusals`` prevent the import; ``warnings`` do not.
+    """
 
     live_import: LiveImport
     server: ServerFacts
@@ -60,20 +67,22 @@ class Check:
     warnings: tuple[Trap, ...]
 
 
-async def check_old_server(cluster: Cluster, draft: Cluster, layer: Layer, is_named: bool) -> Check:
-    """Check the old server, and the cluster's way to it. Raises RunError, WireError.
+async def check_old_server(cluster: Cluster, draft: Cluster, layer: Layer, is_database_known: bool) -> Check:
+    """Check the old server, and whether the cluster can reach it. Raises RunError, WireError.
 
-    ``draft`` is the cluster with the import. ``is_named``: whether that import has the old database's name.
+    ``draft`` is ``cluster`` with the planned import added. Unless ``is_database_known`` is set, the database name in
+    that import is a placeholder, and the check looks for the real database.
     """
     live_import = draft.design.spec.live_imports[layer.name]
     async with cluster.require_fleet() as fleet, open_old_server(cluster, live_import) as old_server:
         if fleet.unreachable:
             raise RunError("\n".join((*fleet.unreachable.values(), "nothing was changed")))
         server = await survey_server(old_server.wire, live_import)
-        refusals, warnings = list[Trap](), list(find_warnings(server))
+        refusals: list[Trap] = []
+        warnings = list(find_warnings(server))
         examination = None
         if live_import.database:
-            examination = await _examine_database(draft, layer, fleet, old_server, is_named)
+            examination = await _examine_database(draft, layer, fleet, old_server, is_database_known)
             live_import = replace(
                 live_import,
                 database=examination.database,
@@ -85,9 +94,8 @@ async def check_old_server(cluster: Cluster, draft: Cluster, layer: Layer, is_na
             warnings += examination.warnings
         refusals += find_refusals(server, live_import)
         live_import = replace(live_import, folders={name: folder.path for name, folder in server.folders.items()})
-        live_import = replace(
-            live_import, site_url=live_import.site_url or await _find_site(cluster, fleet, live_import)
-        )
+        if not live_import.site_url:
+            live_import = replace(live_import, site_url=await _find_site_url(cluster, fleet, live_import))
         if live_import.site_url.startswith("https:") and not await _has_certificates(draft, fleet, live_import):
             live_import = replace(live_import, verifies_site=False)
             problem = "the edge cannot verify the old site's certificate, and will forward visitors without doing so"
@@ -102,19 +110,21 @@ async def check_old_server(cluster: Cluster, draft: Cluster, layer: Layer, is_na
 
 
 async def _examine_database(
-    draft: Cluster, layer: Layer, fleet: Fleet, old_server: OldServer, is_named: bool
+    draft: Cluster, layer: Layer, fleet: Fleet, old_server: OldServer, is_database_known: bool
 ) -> Examination:
     design, database = draft.design, find_database(draft.design, layer.name)
-    following = database.terms.following
-    assert following
+    import_support = database.terms.following
+    assert import_support
     password = draft.vault.values_for(design, authority.now())[ImporterNames(layer).password_secret]
-    job = make_follow_job(layer, design.spec.live_imports[layer.name], following, password)
+    job = make_follow_job(layer, design.spec.live_imports[layer.name], import_support, password)
     readings = await observe(design, fleet, frozenset(design.members_of(design.member_name_for(database.layer))))
     if not (leaders := find_leader_hosts(design, database.layer, readings)):
         raise RunError(f"{database.layer} has no leader; holdfast status says why")
-    module, _, class_name = following.follower.partition(":")
-    follower = getattr(import_module(module), class_name)(
-        job if is_named else replace(job, source_database=""),
+    module, _, class_name = import_support.follower.partition(":")
+    # The follower is the database engine's own class for replicating from another server.
+    follower_class = getattr(import_module(module), class_name)
+    follower = follower_class(
+        job if is_database_known else replace(job, source_database=""),
         WireShell(old_server.wire),
         WireShell(fleet.wires[leaders[0]]),
     )
@@ -122,23 +132,24 @@ async def _examine_database(
         examination: Examination = await asyncio.to_thread(follower.examine)
     except HostError as error:
         raise RunError(f"the old database cannot be examined: {error}\nnothing was changed") from error
-    # Unlike a dump's size, this one includes the indexes.
+    # `require_free_space` expects the size of a dump, which has no indexes. Estimate it as half the database's size.
     await require_free_space(fleet, database, examination.size_bytes // 2)
     return examination
 
 
-async def _find_site(cluster: Cluster, fleet: Fleet, live_import: LiveImport) -> str:
-    """Return the old server's HTTPS port as a URL, or its HTTP port if the edge cannot reach that one."""
+async def _find_site_url(cluster: Cluster, fleet: Fleet, live_import: LiveImport) -> str:
+    """Return the old server's HTTPS URL, or its HTTP URL if an edge host cannot reach the HTTPS port."""
     edges, address = cluster.design.spec.hosts_of("edge"), live_import.address
-    return (
-        f"http://{address}:80" if await find_cut_off_hosts(fleet, edges, address, 443) else f"https://{address}:443"
-    )
+    if await find_cut_off_hosts(fleet, edges, address, 443):
+        return f"http://{address}:80"
+    return f"https://{address}:443"
 
 
 async def _has_certificates(cluster: Cluster, fleet: Fleet, live_import: LiveImport) -> bool:
     """Return whether the old site has a publicly trusted certificate for each of the application's domains."""
     layer = cluster.design.spec.layers[live_import.application]
     client = ("openssl", "s_client", "-verify_return_error", "-connect", live_import.site_url.partition("//")[2])
+    # A wildcard domain is tested with an arbitrary subdomain.
     names = [domain.replace("*", "any") for domain in AppOptions.of(layer).domains]
     for name in names:
         argv = (*client, "-servername", name, "-verify_hostname", name)
@@ -160,8 +171,10 @@ async def _check_cluster(draft: Cluster, fleet: Fleet, live_import: LiveImport, 
             problem = f"port {port} of {address} cannot be reached from {format_list(cut_off_hosts)}"
             traps.append(Trap(problem, f"open it in the old server's firewall{hint}"))
     size_bytes = sum(folder.size_bytes for folder in server.folders.values())
-    for name in list(live_import.folders)[:1]:
-        for folder in find_upload_folders(design, live_import.application, name):
+    if live_import.folders:
+        # The total size of all folders is compared with the free space at the first one, on each host.
+        first_folder_name = next(iter(live_import.folders))
+        for folder in find_upload_folders(design, live_import.application, first_folder_name):
             if size_bytes > await free_bytes(fleet.wires[folder.member.host], folder):
                 problem = f"{folder.member.host} has no space for {size_bytes / 1e6:,.0f} MB of files"
                 traps.append(Trap(problem, "free some space there, or get a larger disk"))

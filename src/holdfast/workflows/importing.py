@@ -64,7 +64,7 @@ from holdfast.workflows.existing_data import (
     back_up_files,
     find_existing_data,
     make_access,
-    require_replacement,
+    require_replace_option,
     warn_of_existing_data,
 )
 from holdfast.workflows.measurements import estimate_move, read_run_records
@@ -115,13 +115,13 @@ def import_site(
     layer = resolve_application(file, design.spec, app)
     # Do the cheap checks first.
     database = find_database(design, layer) if dump else None
-    with prepare_files(
-        file, design, layer, _find_uploads(design, layer, files, into) if files else {}
-    ) as file_imports:
+    uploads = _find_uploads(design, layer, files, into) if files else {}
+    with prepare_files(file, design, layer, uploads) as file_imports:
         dump_import = read_dump(dump, database) if dump and database else None
         if not plan:
             run_import(cluster_of(file, design), layer, dump_import, file_imports, replace, yes)
             return
+        # The user's answers to `holdfast init` give sizes for the whole cluster, not for each application.
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
         dump_bytes, upload_bytes = _total_sizes(dump_import, file_imports)
@@ -144,7 +144,7 @@ def run_import(
     design = cluster.design
     refuse_during_live_import(design.spec, layer, "another import")
     existing_data = asyncio.run(_inspect_target(cluster, dump_import, file_imports))
-    require_replacement(existing_data, replace)
+    require_replace_option(existing_data, replace)
     has_volumes = any(is_volume(file_import.target_folders[0].folder) for file_import in file_imports)
     if has_volumes:
         say(STOP_NOTICE)
@@ -154,7 +154,8 @@ def run_import(
     if len(current_data.descriptions) > len(existing_data.descriptions):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the command again for details")
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
-        with application_stopped(cluster, design.member_name_for(layer), COMMAND) if has_volumes else nullcontext():
+        component = design.member_name_for(layer)
+        with application_stopped(cluster, component, COMMAND) if has_volumes else nullcontext():
             if dump_import and existing_data.tables and design.spec.of_kind("backup"):
                 back_up_database(without_standby(cluster), dump_import.database.layer)
             result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
@@ -163,10 +164,12 @@ def run_import(
             for file_import in file_imports:
                 asyncio.run(_import_files(cluster, file_import, result))
         _report_result(dump_import, result)
-        parts = zip(
-            ("dump", "files"), _total_sizes(dump_import, file_imports), (result.dump_s, result.files_s), strict=True
-        )
-        timings = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
+        dump_bytes, files_bytes = _total_sizes(dump_import, file_imports)
+        timings: dict[str, dict[str, float]] = {}
+        if dump_bytes:
+            timings["dump"] = {"size_bytes": dump_bytes, "took_s": result.dump_s}
+        if files_bytes:
+            timings["files"] = {"size_bytes": files_bytes, "took_s": result.files_s}
         run.write(RESULT_FILES[COMMAND], {"schema_version": 1, "application": layer, **timings})
     if is_closed(design, layer):
         if dump_import or not has_database(design, layer):
@@ -182,7 +185,8 @@ def run_import(
 
 def is_closed(design: Design, layer: str) -> bool:
     """Return whether an application keeps visitors out until its data has been imported."""
-    offers = design.declarations[design.members_of(design.member_name_for(layer))[0]].offers
+    first_member = design.members_of(design.member_name_for(layer))[0]
+    offers = design.declarations[first_member].offers
     return any(isinstance(offer.terms, HttpTerms) and offer.terms.awaits_import for offer in offers)
 
 
@@ -206,18 +210,16 @@ def _run_trial(
     warn_of_existing_data(existing_data, "the import needs --replace")
     if dump_import:
         with on_interrupt("the application's data was not changed"):
-            load_result = asyncio.run(
-                _import_dump(cluster, dump_import, bool(existing_data.tables), trial=True)
-            ).load_result
-        _report_result(dump_import, ImportResult(load_result))
+            result = asyncio.run(_import_dump(cluster, dump_import, replace=bool(existing_data.tables), trial=True))
+        _report_result(dump_import, result)
         say("the database took the whole dump in a trial; the trial's data is removed again")
 
 
 def _total_sizes(dump_import: DumpImport | None, file_imports: Sequence[FilesImport]) -> tuple[int, int]:
     """Return the size of the dump and the total size of the files, in bytes."""
-    return dump_import.dump.stat().st_size if dump_import else 0, sum(
-        file_import.tree.size.size_bytes for file_import in file_imports
-    )
+    dump_bytes = dump_import.dump.stat().st_size if dump_import else 0
+    files_bytes = sum(file_import.tree.size.size_bytes for file_import in file_imports)
+    return dump_bytes, files_bytes
 
 
 def read_dump(dump: Path, database: Database) -> DumpImport:
@@ -250,14 +252,16 @@ def prepare_files(
             transfer.require_copy_tool()
             say(f"{old_uploads.path}: {counted(old_uploads.size.file_count, 'file')} for {folder}")
             tree = cleanup.enter_context(open_file_tree(old_uploads, state_folder(file)))
-            tree, skipped = (
-                with_attributes(tree, old_uploads) if is_volume(folder) else (tree, old_uploads.skipped_names)
-            )
+            if is_volume(folder):
+                tree, skipped = with_attributes(tree, old_uploads)
+            else:
+                skipped = old_uploads.skipped_names
             if skipped:
                 say(f"left out, as links or special files: {format_list(skipped)}")
             targets = find_upload_folders(design, layer, folder)
             for mount_point in targets[0].mount_points:
-                full_size, tree = tree.size, without_mount_point(tree, mount_point)
+                full_size = tree.size
+                tree = without_mount_point(tree, mount_point)
                 if tree.size != full_size and f"{folder}/{mount_point}" not in uploads:
                     say(f"left out, as something else is mounted there: {folder}/{mount_point}")
             imports.append(FilesImport(tree, targets))
@@ -309,11 +313,13 @@ async def _import_files(cluster: Cluster, file_import: FilesImport, result: Impo
 
 def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None:
     """Report the imported rows and files. Raises RunError if the counts differ from those sent."""
-    dump_rows, loaded_rows = dump_import.contents.rows if dump_import else {}, result.load_result.rows
+    dump_rows = dump_import.contents.rows if dump_import else {}
+    loaded_rows = result.load_result.rows
     sent_rows = {table: rows for table, rows in dump_rows.items() if table in loaded_rows}
     show(arrival_lines(sent_rows, loaded_rows, result.files))
-    for table in (name for name in dump_rows if dump_rows[name] and name not in loaded_rows):
-        say(f"left out, as the table belongs to an extension: {counted(dump_rows[table], 'row')} of {table}")
+    for table, row_count in dump_rows.items():
+        if row_count and table not in loaded_rows:
+            say(f"left out, as the table belongs to an extension: {counted(row_count, 'row')} of {table}")
     for statement in result.load_result.refused_parts:
         say(f"the database rejected this statement, and imported the rest: {statement}")
     if sent_rows != loaded_rows:

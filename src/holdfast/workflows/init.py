@@ -35,9 +35,14 @@ from holdfast.views.text import format_list
 from holdfast.workflows.clusters import open_design
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
-# The files of the sample application for each runtime, separated by spaces.
-SAMPLE_FILES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
-SAMPLE_FILES["container"] = "Containerfile main.py"
+# The files of the sample application for each runtime. {root} stands for the document root.
+SAMPLE_FILES = {
+    "python": ("main.py",),
+    "php": ("{root}/index.php",),
+    "static": ("{root}/index.html",),
+    "node": ("server.js",),
+    "container": ("Containerfile", "main.py"),
+}
 # A lab is suggested only for a cluster with at most this many hosts.
 MAX_LAB_HOSTS = 6
 
@@ -114,7 +119,8 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
 def _write_sample(folder: Path, sample: str, root: str) -> None:
     if sample == WORDPRESS.name:
         shutil.copytree(WORDPRESS, folder)
-    for path in (folder / name for name in SAMPLE_FILES.get(sample, "").format(root=root).split()):
+    for name in SAMPLE_FILES.get(sample, ()):
+        path = folder / name.format(root=root)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
 
@@ -142,14 +148,14 @@ def _read_previous_servers(file: Path, answers: Answers) -> Servers | None:
         {host.name: host.external_address if spec.wireguard else host.address for host in site.hosts}
         for site in spec.by_site
     ]
-    servers = Servers(
-        addresses_by_site[0], spec.by_site[0].edge.vip or "", addresses_by_site[1] if spec.sites else {}
-    )
+    main_site = spec.by_site[0]
+    standby_addresses = addresses_by_site[1] if spec.sites else {}
+    servers = Servers(addresses_by_site[0], main_site.edge.vip or "", standby_addresses)
     if servers.in_lab:
         return None
     public_addresses = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
     standby_servers = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
-    return replace(servers, standby=standby_servers, public=public_addresses, subnet=str(spec.by_site[0].network))
+    return replace(servers, standby=standby_servers, public=public_addresses, subnet=str(main_site.network))
 
 
 def cluster_name(file: Path) -> str:

@@ -1,4 +1,4 @@
-"""Fetch a cluster's state to this computer."""
+"""Fetch a cluster's state (its secrets, releases and history) to this computer."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""The lab that belongs to a cluster file."""
+"""The lab of a cluster file: one test machine for each of its hosts, all on this computer."""
 
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -72,11 +72,13 @@ def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | 
     name = lab_name(spec.name, folder, public_key)
     topology = topology or read_topology(name)
     is_plain = topology is Topology.PLAIN
+    design_packages = () if bare else design.packages()
+    topology_packages = () if is_plain else guest.PACKAGES
     plan = LabPlan(
         name=name,
         network=str(spec.network),
         machines=tuple(MachinePlan(host.name, host.address, "" if is_plain else host.public) for host in spec.hosts),
-        packages=(*(() if bare else design.packages()), *(() if is_plain else guest.PACKAGES)),
+        packages=(*design_packages, *topology_packages),
         authorized_key=public_key,
         reserved=tuple(site.edge.vip for site in spec.by_site if site.edge.vip),
         other_networks=tuple(str(site.network) for site in spec.sites[1:]),

@@ -19,6 +19,7 @@ T = TypeVar("T")
 
 def select_for_retry(mails: Sequence[HostMail], include_held: bool) -> list[HostMail]:
     """Return the mails that may be sent again. Mail held as possible spam is included only with ``include_held``."""
+    # Caught mail belongs to an application with `mail: catch`, and must never leave its host.
     excluded_states = (MailState.CAUGHT,) if include_held else (MailState.CAUGHT, MailState.HELD)
     return [(host, mail) for host, mail in mails if mail.state not in excluded_states]
 
@@ -39,7 +40,7 @@ def find_mails(cluster: Cluster, ids: Sequence[str] = (), app: str = "", held_on
         (host, mail)
         for host, mail in queued_mails
         if (not ids or mail.id in ids)
-        and app in ("", mail.application)
+        and (not app or mail.application == app)
         and (not held_only or mail.state is MailState.HELD)
     ]
 

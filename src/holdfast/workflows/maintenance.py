@@ -1,4 +1,4 @@
-"""Switch the maintenance page of an application."""
+"""Turn an application's maintenance page on or off."""
 
 import html
 from pathlib import Path
@@ -23,20 +23,21 @@ _PAGE = """<!doctype html>
 
 def make_page(message: str) -> str:
     """Return the standard page with a plain-text message. Raises UsageError if that is too long."""
-    return _checked(_PAGE.format(message=html.escape(message or DEFAULT_MESSAGE)), "--message")
+    return _validate_page(_PAGE.format(message=html.escape(message or DEFAULT_MESSAGE)), "--message")
 
 
 def read_page(path: Path) -> str:
     """Return the user's own page. Raises UsageError if the edge cannot serve it."""
     try:
-        return _checked(path.read_text(encoding="utf-8"), str(path))
+        return _validate_page(path.read_text(encoding="utf-8"), str(path))
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from None
     except UnicodeError:
         raise UsageError(f"{path}: the page is not UTF-8; save it in that encoding") from None
 
 
-def _checked(page: str, source: str) -> str:
+def _validate_page(page: str, source: str) -> str:
+    """Return ``page`` if it is neither empty nor too large. ``source`` names its origin in the error message."""
     if not page.strip():
         raise UsageError(f"{source}: the page is empty")
     if len(page.encode()) > MAX_PAGE_BYTES:
@@ -45,9 +46,10 @@ def _checked(page: str, source: str) -> str:
 
 
 async def set_maintenance_page(cluster: Cluster, layer: str, page: str) -> MaintenanceReport:
-    """Show ``page`` to an application's visitors, or end that if it is "". Raises UsageError, RunError, WireError.
+    """Show the HTML ``page`` to an application's visitors. An empty ``page`` turns the maintenance page off.
 
-    One edge host tells the others. The cluster is not locked, so this works during a restore or a failing release.
+    The command runs on one edge host, which passes the change on to the others. The cluster is not locked, so this
+    works during a restore or a failing release. Raises UsageError, RunError, WireError.
     """
     design, spec = cluster.design, cluster.design.spec
     component = design.member_name_for(layer)

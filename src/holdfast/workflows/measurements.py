@@ -10,8 +10,8 @@ from holdfast.moving.uploads import Size
 from holdfast.runner.runs import RESULT_FILES, past_runs, read_json
 from holdfast.views.description.subject import RunRecord
 
-# An earlier import that was smaller than this share of the expected size does not count as a rehearsal. The share
-# is low because even a full dump is far smaller than its database: it is compressed and has no indexes.
+# A rehearsal is an earlier import. Its timing is used only if its size was at least this share of the expected size.
+# The share is low because even a full dump is far smaller than its database: it is compressed and has no indexes.
 MIN_REHEARSAL_SHARE = 0.02
 UNKNOWN_SIZE = Size()
 
@@ -39,7 +39,8 @@ def estimate_move(
         for record in run_records
         if record.run.verb == "import" and not record.run.lab and record.results.get("application") == application
     ]
-    data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.uploads_share_on_disk) if answers else (0, 0)
+    data_gb = answers.data_gb if answers else 0
+    uploads_gb = answers.uploads_gb * answers.uploads_share_on_disk if answers else 0
     return Move(
         _estimate_transfer(imports, "dump", dump_bytes, data_gb),
         replace(_estimate_transfer(imports, "files", uploads.size_bytes, uploads_gb), file_count=uploads.file_count),
@@ -47,7 +48,7 @@ def estimate_move(
 
 
 def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: int, estimated_gb: float) -> Transfer:
-    """Estimate the transfer of ``part``, which is "dump" or "files". A rehearsal is an earlier import."""
+    """Estimate the transfer of ``part``, which is "dump" or "files"."""
     expected_bytes = actual_bytes or estimated_gb * 1e9
     rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
     full_rehearsals = [

@@ -83,7 +83,8 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
 def follow_site(file: Path, folder: Path, source: str, options: MoveOptions, yes: bool) -> None:
     """Set up the cluster of ``file`` for a WordPress site that stays online, and begin a live import.
 
-    ``source`` is ``[USER@]HOST[:PORT]:/PATH``, and ``folder`` a copy of that path, which needs no uploads.
+    ``source`` is ``[USER@]HOST[:PORT]:/PATH``, and ``folder`` is a local copy of that path. The copy may omit the
+    uploaded files.
     """
     destination, _, relative_path = source.partition(":/")
     if not relative_path:
@@ -103,7 +104,7 @@ def follow_site(file: Path, folder: Path, source: str, options: MoveOptions, yes
     if not is_closed(design, LAYER):
         say("the site is open already, so its data stays as it is")
         return
-    # The site fills a cache again by itself.
+    # Cache folders are not imported, because the site rebuilds their contents.
     folders = (name for name in _app_options(design)["files"] if not name.endswith("cache"))
     paths = [f"{name}={old_path}/{name}" for name in folders]
     old_site = OldSiteOptions(destination, site.constants["DB_NAME"], paths)
@@ -111,7 +112,7 @@ def follow_site(file: Path, folder: Path, source: str, options: MoveOptions, yes
 
 
 def _fetch_origin(address: Address, site: OldSite, old_path: str, dumps: Dumps) -> Origin:
-    """Find a running site's addresses and folders in its table of options. Raises KnownError, WireError."""
+    """Find a running site's addresses and folders in WordPress's `options` table. Raises KnownError, WireError."""
     table = f"{site.table_prefix}options"
 
     async def fetch_table() -> str:
@@ -127,13 +128,14 @@ def _fetch_origin(address: Address, site: OldSite, old_path: str, dumps: Dumps) 
     if f"{old_path}/" in text:
         say(f"{table} names {old_path}, which a live import does not replace: correct those settings afterwards")
     with tempfile.TemporaryDirectory() as temp_dir:
-        (dump := Path(temp_dir, f"{table}.sql")).write_text(text)
+        dump = Path(temp_dir, f"{table}.sql")
+        dump.write_text(text)
         origin = wordpress.find_origin(site, InputFile(dump), dumps)
     return replace(origin, folders=tuple(sorted({*origin.folders, old_path})))
 
 
 def _write_files(file: Path, site: OldSite, origin: Origin, options: MoveOptions, replace_data: bool) -> Design:
-    """Write the copy of the code and the cluster file, show what the check finds in them, and return the design."""
+    """Copy the site's code, write the cluster file, show the findings about both, and return the design."""
     _copy_site_code(site, origin, file.parent / SOURCE)
     _write_cluster_file(file, site, origin, options, replace_data)
     design = open_design(file)
@@ -182,9 +184,9 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
             say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
         return
     previous_options = _read_previous_options(file) if old_text else MoveOptions()
-    options = options.with_defaults(
-        replace(previous_options, is_rehearsal=False) if replace_data else previous_options
-    )
+    # A rehearsal is a trial move during which WordPress's cron is off. With --replace, that mode is not inherited.
+    defaults = replace(previous_options, is_rehearsal=False) if replace_data else previous_options
+    options = options.with_defaults(defaults)
     if old_text and options.servers != previous_options.servers and read_layout(file.resolve().parent / FOLDER):
         raise UsageError(
             f"the cluster of {file} already runs on other servers. Omit the addresses, "
@@ -195,12 +197,13 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
     if options.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
         _ask_password(file.resolve().parent / PASSWORD_FILE, options.mail["user"])
     if previous_options.is_rehearsal and not options.is_rehearsal:
-        # A rehearsal is a trial move during which WordPress's cron is off. The real move turns the cron on, so close
-        # the site until the next import. Otherwise the cron would run on the rehearsal's outdated data.
+        # The real move turns the cron on, so close the site until the next import. Otherwise the cron would run on
+        # the rehearsal's outdated data.
         vault = Vault.beside(file)
         vault.forget_imports()
         vault.save()
-    if (text := add_stamp(wordpress.render_cluster_file(cluster_name(file), site, options), _STAMP)) != old_text:
+    text = add_stamp(wordpress.render_cluster_file(cluster_name(file), site, options), _STAMP)
+    if text != old_text:
         files.replace(file.resolve(), text)
         say(f"wrote {file}")
     if not (gitignore := file.resolve().with_name(".gitignore")).exists():
@@ -257,13 +260,14 @@ def _warn_of_old_address(site: OldSite, origin: Origin, hostname: str, code_dir:
     The name is not replaced in these files, because that could create a redirect loop.
     """
     old_hostname = origin.hosts[0]
-    if old_hostname != hostname and (
-        paths := tuple(wordpress.find_mentions(code_dir, site.code_files, old_hostname))
-    ):
+    if old_hostname == hostname:
+        return
+    if paths := tuple(wordpress.find_mentions(code_dir, site.code_files, old_hostname)):
         say(f"these files in {code_dir}/ still name {old_hostname}: {format_list(paths)}")
 
 
 def _needs_lab(file: Path, design: Design) -> bool:
+    """Return whether the cluster file has the default lab addresses, but the lab has not been created yet."""
     hosts = {host.name: host.address for host in design.spec.hosts}
     return hosts == lab_servers(MIN_SERVERS).hosts and not (file.parent / FOLDER / LAB_KEY_FILE).exists()
 
@@ -274,6 +278,7 @@ def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: D
     database = find_database(design, LAYER)
     if not database.dumps.load_with_edits:
         raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
+    # Replace the site's old address and folder in the data while the dump is loaded.
     database = replace(database, dumps=replace(database.dumps, load=database.dumps.load_with_edits(rewriter)))
     folders = filter(site.has_files_to_import, _app_options(design)["files"])
     uploads = {folder: examine_uploads(site.folder / folder, folder) for folder in folders}

@@ -1,6 +1,7 @@
 """A live import from another Holdfast cluster, which is how a cluster moves to the next Debian release.
 
-One host of the old cluster plays the old server: that of the database's leader.
+A live import continuously copies an application's data from an old server. Here, the old server is the host on which
+the old cluster's database leader runs.
 """
 
 import asyncio
@@ -29,8 +30,8 @@ from holdfast.wire.known_keys import KnownKeys
 from holdfast.workflows.clusters import address_of, find_leader_hosts, is_lab, open_cluster
 
 
-def describe_cluster_import(cluster: Cluster, layer: Layer, old_file: Path) -> LiveImport:
-    """Return a new import of the application with the same name in another cluster. Raises UsageError, RunError."""
+def make_cluster_import(cluster: Cluster, layer: Layer, old_file: Path) -> LiveImport:
+    """Return a new import into ``layer`` from the same application in ``old_file``. Raises UsageError, RunError."""
     old_cluster = open_cluster(old_file)
     design, spec = old_cluster.design, old_cluster.design.spec
     if obstacle := next(_find_obstacles(cluster, old_cluster, layer), ""):
@@ -38,18 +39,20 @@ def describe_cluster_import(cluster: Cluster, layer: Layer, old_file: Path) -> L
     database = find_database(design, layer.name)
     readings = asyncio.run(old_cluster.observe(design.members_of(design.member_name_for(database.layer))))
     host = next(iter(find_leader_hosts(design, database.layer, readings)), "")
-    copies = {
+    # Each shared folder is a network mount, and this host may store a copy of the folder on its own disk.
+    local_copies = {
         name: folder.local_copy
         for name in AppOptions.of(layer).files
         for folder in find_upload_folders(design, layer.name, name)
         if folder.member.host == host and folder.local_copy
     }
-    if not host or len(copies) < len(AppOptions.of(layer).files):
+    if not host or len(local_copies) < len(AppOptions.of(layer).files):
         hint = "see holdfast status there, and use holdfast switchover"
         raise RunError(
             f"{old_file}: the leader of {database.layer} must be on a host with the shared folders; {hint}"
         )
     address, edge = address_of(old_file, spec, host), spec.host(spec.hosts_of("edge")[0])
+    _, database_port = database.servers[spec.host(host).address]
     return LiveImport(
         application=layer.name,
         token=secrets.token_hex(4),
@@ -60,17 +63,20 @@ def describe_cluster_import(cluster: Cluster, layer: Layer, old_file: Path) -> L
         ssh_user=resolve(address).user,
         host_key=KnownKeys(address.known_keys_file).get(address.address),
         database=database.name,
-        database_port=database.servers[spec.host(host).address][1],
-        # A walk through the mount would take minutes, so the files are read from that host's own copy.
-        folders={name: copy.path for name, copy in copies.items()},
+        database_port=database_port,
+        # Listing the files through the network mount would take minutes, so they are read from the local copy.
+        folders={name: copy.path for name, copy in local_copies.items()},
         cluster_file=os.path.relpath(old_file.resolve(), cluster.file.resolve().parent),
-        mounted_folders=tuple(shared_folder_paths(spec, spec.layers[layer.name])[name] for name in copies),
-        check_copy=next((copy.freshness_check for copy in copies.values()), ()),
+        mounted_folders=tuple(shared_folder_paths(spec, spec.layers[layer.name])[name] for name in local_copies),
+        check_copy=next((copy.freshness_check for copy in local_copies.values()), ()),
     )
 
 
 def _find_obstacles(cluster: Cluster, old_cluster: Cluster, layer: Layer) -> Iterator[str]:
-    """Yield the reasons why an application cannot follow its namesake. Only the first one may be taken."""
+    """Yield the reasons why the application cannot be imported from ``old_cluster``.
+
+    The caller must stop at the first reason, because each check assumes that the earlier ones have passed.
+    """
     spec, name = old_cluster.design.spec, layer.name
     if old_cluster.vault.is_new or old_cluster.vault.id == cluster.vault.id:
         yield "that folder must have the state of another running cluster; never copy .holdfast to the new one"
@@ -82,15 +88,19 @@ def _find_obstacles(cluster: Cluster, old_cluster: Cluster, layer: Layer) -> Ite
     if not set(options.kept_folders) == set(options.shared_files(spec)) == set(AppOptions.of(layer).files):
         yield f"both clusters must have the same `files` for {name}, all of them shared, and no `volumes`"
     designs = (cluster.design, old_cluster.design)
-    engines = {
+    # Each database engine's support for live imports, or None if there is no such support or no database.
+    import_supports = {
         find_database(design, name).terms.following if has_database(design, name) else None for design in designs
     }
-    if not all(engine and engine.follows_clusters for engine in engines):
+    if not all(support and support.follows_clusters for support in import_supports):
         yield f"the database of {name} cannot follow a cluster: use holdfast app export, and import the dump"
 
 
 def copy_secrets(cluster: Cluster, live_import: LiveImport) -> None:
-    """Give an application its secrets from the old cluster, in memory. Its data may be encrypted with them."""
+    """Copy an application's secrets from the old cluster's vault to this cluster's, without saving the vault.
+
+    The application needs the old secrets because its data may be encrypted with them.
+    """
     old_cluster = _open_old_cluster(cluster, live_import)
     spec, name = old_cluster.design.spec, live_import.application
     values = old_cluster.vault.values_for(old_cluster.design, authority.now())
@@ -102,9 +112,9 @@ def copy_secrets(cluster: Cluster, live_import: LiveImport) -> None:
 
 
 async def copy_certificate(cluster: Cluster, live_import: LiveImport) -> None:
-    """Give the edge hosts the old cluster's public certificate, which they cannot order before DNS has moved.
+    """Give the edge hosts the old cluster's public certificate. They cannot order their own until DNS points to them.
 
-    The import goes on if that fails, but the operator is warned. Raises RunError, WireError.
+    The import goes on if the copying fails, but the operator is warned. Raises RunError, WireError.
     """
     old_cluster = _open_old_cluster(cluster, live_import)
     sources, targets = _find_certificate_terms(old_cluster), _find_certificate_terms(cluster)
@@ -113,19 +123,21 @@ async def copy_certificate(cluster: Cluster, live_import: LiveImport) -> None:
     warning = "visitors will get certificate errors until this cluster has ordered its own"
     async with old_cluster.require_fleet() as fleet:
         outputs = [await wire.run(sources[host].export_argv) for host, wire in fleet.wires.items() if host in sources]
-    if not (bundle := next((output.stdout for output in outputs if output.stdout and not output.exit_code), "")):
+    bundle = next((output.stdout for output in outputs if output.stdout and not output.exit_code), "")
+    if not bundle:
         say(f"the old cluster has handed over no public certificate: {warning}")
         return
     async with cluster.require_fleet() as fleet:
         # A host that is down fetches the certificate from the others when it returns.
         for host in sorted(targets.keys() & fleet.wires.keys()):
-            if (output := await fleet.wires[host].run(targets[host].adopt_argv, bundle.encode())).exit_code:
+            output = await fleet.wires[host].run(targets[host].adopt_argv, bundle.encode())
+            if output.exit_code:
                 reason = clean(output.stderr.strip().rpartition("\n")[2])
                 say(f"{host} has not taken the old cluster's certificate ({reason}): {warning}")
 
 
 def _find_certificate_terms(cluster: Cluster) -> dict[str, PublicCertificateTerms]:
-    """Return the terms of the public certificate by edge host; none without ``acme``."""
+    """Map each edge host to its commands for exporting and adopting the public certificate; {} without ``acme``."""
     return {
         binding.server.host: binding.offer.terms
         for binding in cluster.design.bindings

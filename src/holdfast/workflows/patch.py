@@ -127,7 +127,7 @@ async def _plan_patches(
         _warn_of_vulnerabilities(host, updates, exposure)
         return updates
 
-    await _follow_running_patches(cluster, patch_order.roll_back)
+    await _await_running_patches(cluster, patch_order.roll_back)
     say("asking the hosts about their packages")
     async with cluster.open_fleet() as fleet:
         if fleet.unreachable:
@@ -137,6 +137,7 @@ async def _plan_patches(
             raise RunError(
                 "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
             )
+        # A package name is unknown if the package is absent from every host.
         absent_by_host = [updates.absent_packages for updates in updates_by_host.values()]
         if unknown_names := sorted(set(options.package_names).intersection(*absent_by_host)):
             raise UsageError(f"no host has a package called {', '.join(unknown_names)}; nothing was changed")
@@ -145,7 +146,7 @@ async def _plan_patches(
         )
 
 
-async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
+async def _await_running_patches(cluster: Cluster, rollback: bool) -> None:
     """Wait for patch runs that are already under way. Raises RunError if one fails, unless ``rollback`` is set."""
     secret_names = cluster.vault.secret_names()
 

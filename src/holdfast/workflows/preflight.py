@@ -48,6 +48,7 @@ async def examine_servers(cluster: Cluster) -> Preflight:
         result = await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)
     if not is_lab(cluster.file):
         return result
-    # A lab's image already has the packages, and one of them fills this folder when it is installed.
+    # In a lab, data in /var/lib/mysql is no obstacle. The lab's machines come with the database package installed,
+    # and its installation creates that data.
     obstacles = tuple(obstacle for obstacle in result.obstacles if obstacle.message != f"/var/lib/mysql {OLD_DATA}")
     return replace(result, obstacles=obstacles)

@@ -39,7 +39,7 @@ COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-c
 class ProjectKind(StrEnum):
     """The kinds of project, in the order in which they are tried.
 
-    A framework comes before its Compose file, which is usually meant for development.
+    Frameworks are tried before Compose, because such a project's Compose file is usually meant for development.
     """
 
     WORDPRESS = "wordpress"
@@ -51,11 +51,16 @@ class ProjectKind(StrEnum):
 
 
 def _has_compose_application(project: Project, _plan: Plan) -> bool:
-    """Return whether there is a Compose file, and it does more than start a database for the Dockerfile's image."""
+    """Return whether a Compose file defines the project's application.
+
+    If the project has a Dockerfile that the Compose file does not build, the Compose file is assumed to start only
+    supporting services, such as a database.
+    """
     text = project.read(find_compose_file(project))
     return bool(text) and ("build:" in text or not project.find("Containerfile|Dockerfile"))
 
 
+# A planner returns whether the project is of its kind. If so, it may also fill in the plan.
 _PLANNERS: Mapping[ProjectKind, Callable[[Project, Plan], bool]] = {
     ProjectKind.WORDPRESS: plan_wordpress,
     ProjectKind.LARAVEL: plan_laravel,
@@ -68,7 +73,7 @@ _PLANNERS: Mapping[ProjectKind, Callable[[Project, Plan], bool]] = {
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """Where a project will run. ``servers`` is None for a lab; ``offsite`` is an entry of the backups' ``to``."""
+    """Where a project will run. ``servers`` is None for a lab. ``offsite`` is an off-site destination for backups."""
 
     servers: Servers | None
     domain: str
@@ -89,9 +94,13 @@ def find_compose_file(project: Project) -> str:
 
 
 def recognise_project(file: Path, wanted_kind: ProjectKind | None) -> tuple[Project, ProjectKind | None]:
-    """Return the project beside a cluster file, and its kind if known. Raises KnownError if not ``wanted_kind``."""
+    """Return the project in the cluster file's folder, and its kind if that is recognised.
+
+    Raises KnownError if ``wanted_kind`` is given and the project is not of that kind.
+    """
     project = read_project(file.parent)
     kinds = (wanted_kind,) if wanted_kind else tuple(ProjectKind)
+    # Only the planners' verdict is needed here, so each gets a throwaway plan.
     kind = next((kind for kind in kinds if _PLANNERS[kind](project, Plan((LAB_VIP,)))), None)
     if wanted_kind and not kind:
         raise KnownError(f"{project.folder} has no project of the kind {wanted_kind}: see docs/how-to/from-folder.md")
@@ -118,7 +127,8 @@ def refuse_existing_file(file: Path) -> None:
 def write_project_files(project: Project, kind: ProjectKind, file: Path, destination: Destination) -> bool:
     """Write the cluster file and the files that adapt the project, and print the report.
 
-    Returns whether no known obstacle remains. A file of the project is never overwritten. Raises KnownError.
+    Returns True if nothing is known to prevent an apply. The project's files are never overwritten.
+    Raises KnownError.
     """
     plan = plan_project(project, kind, destination.addresses)
     servers = destination.servers or lab_servers(MIN_SERVERS)
@@ -143,16 +153,17 @@ def write_project_files(project: Project, kind: ProjectKind, file: Path, destina
 
 
 def _plan_domain(plan: Plan, destination: Destination) -> Sequence[str]:
-    """Give the application its domain, and return the edge's options for it."""
+    """Add the destination's domain to ``plan``. Return the YAML lines that the edge layer needs for that domain."""
     servers, domain = destination.servers, destination.domain
     if not domain:
         return ()
     if not servers:
-        # Unlike `domains`, this leaves the site reachable at the lab's address, which no DNS record names.
+        # A lab has no DNS record. Unlike `domains`, `server_name` keeps the site reachable by its IP address.
         return (f"server_name: {domain}",)
     plan.app["domains"] = [domain]
     plan.to_do.append(f"Point {domain} at {servers.vip or 'the servers'} in DNS.")
-    if not any(map(is_public, filter(None, (servers.vip, *servers.public.values(), *servers.hosts.values())))):
+    addresses = (servers.vip, *servers.public.values(), *servers.hosts.values())
+    if not any(is_public(address) for address in addresses if address):
         plan.assumed.append("The addresses are private, so the certificate comes from the cluster's own CA.")
         return ()
     plan.assumed.append(f"The certificate comes from Let's Encrypt, for the account hostmaster@{domain}.")

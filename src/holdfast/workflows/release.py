@@ -45,7 +45,8 @@ def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without
     layer = _select_source(file, spec, app).name
     releases = Releases.beside(file)
     old_history = releases.history_before_rollback(layer)
-    if not (history := old_history[:-1]):
+    history = old_history[:-1]
+    if not history:
         raise RunError("there is no earlier release to go back to")
     prefix = "continuing the rollback to" if releases.history(layer) == history else "the previous release is"
     say(f"{prefix} {history[-1][:12]}")
@@ -149,20 +150,27 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
     design, component = cluster.design, cluster.design.member_name_for(layer)
     if argv := design.components[component].releases.purge_cache(design.spec.layers[layer]):
         say("the release is live; purging the page cache")
-        if asyncio.run(run_as_application(without_standby(cluster), component, argv)):
+        exit_code = asyncio.run(run_as_application(without_standby(cluster), component, argv))
+        if exit_code != 0:
             print_error("some old pages may be left: delete the cache in the site's admin pages")
 
 
 async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
-    for binding in design.context_of(design.member_name_for(layer)).bindings_of(SqlTerms)[:1]:
-        if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
-            probe = make_probe(design.contexts[binding.server], binding.need.account)
-            async with cluster.open_fleet() as fleet:
-                argv = probe.collect.options["argv"]
-                return probe.read(await fleet.wires[binding.host.name].run(argv, timeout_s=probe.timeout_s)).reason
-    return ""
+    # A binding connects the application to one of its database servers. There is none if it has no database.
+    bindings = design.context_of(design.member_name_for(layer)).bindings_of(SqlTerms)
+    if not bindings:
+        return ""
+    binding = bindings[0]
+    make_probe = design.components[binding.server.component].diagnostics.migration_stall
+    if not make_probe:
+        return ""
+    probe = make_probe(design.contexts[binding.server], binding.need.account)
+    async with cluster.open_fleet() as fleet:
+        argv = probe.collect.options["argv"]
+        output = await fleet.wires[binding.host.name].run(argv, timeout_s=probe.timeout_s)
+        return probe.read(output).reason
 
 
 def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:

@@ -20,6 +20,7 @@ from holdfast.workflows.clusters import closing_wire, connect_to_first
 # This script takes a marker and a command as its arguments. It prints the command's stdout and stderr, and then a
 # line with the marker and the command's exit code.
 EXIT_CODE_SCRIPT = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
+_ANSI_COLOUR = re.compile(r"\x1b\[[\d;]*m")
 ArgvWrapper = Callable[[tuple[str, ...]], tuple[str, ...]]
 
 
@@ -38,7 +39,10 @@ async def connect_to_application(cluster: Cluster, component: str) -> AsyncItera
 
 async def stream_command(wire: Wire, command: Sequence[str], on_lines: Callable[[Sequence[str]], None]) -> int | None:
     """Run a command and pass its output to ``on_lines``. Return its exit code, or None if none was reported."""
-    marker, exit_code, blank_lines = secrets.token_hex(16), None, list[str]()
+    marker = secrets.token_hex(16)
+    exit_code = None
+    # Blank lines are held back until more output follows, because the last one may not be the command's.
+    blank_lines: list[str] = []
     async for line in wire.lines(("sh", "-c", EXIT_CODE_SCRIPT, "holdfast", marker, *command), single_chunk(b"")):
         if line.startswith(marker):
             exit_code = int(line.removeprefix(marker))
@@ -67,7 +71,7 @@ def print_lines(lines: Sequence[str]) -> None:
     If stdout is a terminal, control characters are removed, because the output may quote an attacker's text.
     """
     for line in lines:
-        show_plain(strip_control_chars(re.sub(r"\x1b\[[\d;]*m", "", line)) if sys.stdout.isatty() else line)
+        show_plain(strip_control_chars(_ANSI_COLOUR.sub("", line)) if sys.stdout.isatty() else line)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,8 @@ def replace_hosts(
 
     Raises RunError if the cluster cannot do without the old machines, or if a key is not accepted.
     """
-    design, replaces_all = cluster.design, {host.name for host in cluster.design.spec.hosts} == set(hosts)
+    design = cluster.design
+    replaces_all = {host.name for host in design.spec.hosts} == set(hosts)
     if replaces_all:
         refuse_without_backups(design, cluster.vault)
         data_origin = "none of the old servers is left: the databases come from their backups"
@@ -59,6 +60,7 @@ def refuse_irreplaceable(design: Design, hosts: list[str], remaining_cluster: Cl
     """Raise RunError if the remaining cluster cannot do without ``hosts``."""
     status = asyncio.run(remaining_cluster.status())
     readings = dict(status.members)
+    # With two sites, `status.term` names the site that takes writes. The other site is the standby.
     standby_hosts = {host.name for host in design.spec.hosts if status.term and host.site != status.term.site}
     if standby_hosts == set(hosts) and status.serving:
         # The whole standby site is rebuilt as a copy of the site in charge.

@@ -102,14 +102,14 @@ def _restore_database_layer(cluster: Cluster, options: RestoreOptions, yes: bool
     """Restore all data of a layer, one database or table, or a separate copy."""
     layer = options.layer
     design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
-    if other_layers := [
-        other.name for other in design.spec.of_kind("database") if design.member_name_for(other.name) != engine
-    ]:
+    database_layers = (other.name for other in design.spec.of_kind("database"))
+    if other_layers := [name for name in database_layers if design.member_name_for(name) != engine]:
         say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
     # A thorough listing makes the leader archive its newest WAL or binlog first.
     repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
     source_repositories = _find_repositories(cluster, options, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
+    # The last target is the requested one. If an earlier restore was interrupted, its target comes first.
     targets = asyncio.run(cluster.find_recovery_targets(engine, options.target_spec, readings))
     for warning in restore_warnings(targets[-1].at, source_repositories):
         say(warning)
@@ -219,11 +219,13 @@ def _restore_part(
 
 def refuse_unfinished_restore(target: RecoveryTarget) -> None:
     """Raise RunError if a restore of the whole database is unfinished."""
+    # A target lacks the arguments for the backup program only if it belongs to an unfinished restore.
     if not target.arguments:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 
 
 def _find_recovery_engine(design: Design, layer: str) -> str:
+    """Return the name of the component that restores ``layer``. Raises RunError if the layer cannot be restored."""
     engine = design.member_name_for(layer)
     if engine and design.components[engine].recovery:
         return engine

@@ -1,4 +1,4 @@
-"""Create and remove the staging copy of an application, and promote its code to a release."""
+"""Create and remove the staging copy of an application, and promote the copy's code changes to production."""
 
 import asyncio
 import json
@@ -52,7 +52,9 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     host, dump_argv = _choose_host_and_dump_command(cluster_of(file, make_design(spec)), layer)
     cluster = _cluster_with_staging(file, spec, layer, Staging(domain, host))
     plan = _plan_and_show(cluster)
-    task = tasks.fill_task(cluster.design.contexts[Member(StagingNames(layer).member, host)], dump_argv, requested_at)
+    staging_context = cluster.design.contexts[Member(StagingNames(layer).member, host)]
+    # This task fills the copy with production's data.
+    task = tasks.fill_task(staging_context, dump_argv, requested_at)
     show(step_lines(task))
     if old_staging:
         say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
@@ -102,7 +104,8 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
     """Remove an application's staging copy and all its data, after confirmation. Raises RunError."""
     spec = load(file)
     layer = spec.layers[resolve_application(file, spec, app)]
-    cluster, command = _cluster_with_staging(file, spec, layer, None), format_command(spec, layer, "remove")
+    cluster = _cluster_with_staging(file, spec, layer, staging=None)
+    command = format_command(spec, layer, "remove")
     for name in cluster.vault.unused_secrets(cluster.design):
         if name.startswith(StagingNames(layer).secret_prefix):
             cluster.vault.set_operator_secret(name, "")
@@ -148,12 +151,13 @@ def _choose_host_and_dump_command(cluster: Cluster, layer: Layer) -> tuple[str, 
     design, old_staging = cluster.design, cluster.design.spec.stagings.get(layer.name)
     readings = asyncio.run(cluster.observe(design.members))
     dump_argv_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(layer.hosts, ())
-    for binding in design.context_of(design.member_name_for(layer.name)).bindings_of(SqlTerms)[:1]:
+    # A binding connects the application to one of its database servers. There is none if it has no database.
+    if bindings := design.context_of(design.member_name_for(layer.name)).bindings_of(SqlTerms):
+        binding = bindings[0]
         engine, database_layer = binding.server.component, design.contexts[binding.server].layer.name
         # A thorough listing makes the leader archive its newest WAL or binlog first.
-        refuse_target_outside_backups(
-            LATEST, [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == database_layer]
-        )
+        repositories = asyncio.run(cluster.backups(thorough=True))
+        refuse_target_outside_backups(LATEST, [repo for repo in repositories if repo.database == database_layer])
         target = asyncio.run(cluster.find_recovery_targets(engine, LATEST, readings))[-1]
         refuse_unfinished_restore(target)
         dump_commands = build_dump_commands(design, engine, target, binding.need.account)
@@ -176,7 +180,8 @@ def _cluster_with_staging(file: Path, spec: Spec, layer: Layer, staging: Staging
 
     The copy is recorded in the vault, but the vault is saved only when a change to the servers begins.
     """
-    stagings = {name: copy for name, copy in {**spec.stagings, layer.name: staging}.items() if copy}
+    copies_by_layer = {**spec.stagings, layer.name: staging}
+    stagings = {name: copy for name, copy in copies_by_layer.items() if copy is not None}
     cluster = cluster_of(file, make_design(replace(spec, stagings=stagings)))
     cluster.vault.set_operator_secret(STAGING_PREFIX + layer.name, staging.vault_text if staging else "")
     return cluster
@@ -188,6 +193,7 @@ def _plan_and_show(cluster: Cluster) -> Plan:
         raise RunError("this folder has no cluster state: run holdfast apply, or holdfast join")
     plan, components = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
+    # The action "-" is a removal. A component is vital if customers depend on it.
     interrupted_members = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
     vital_components = {name for name, component in components.items() if component.vital}
     vital_members = sorted(member.name for member in interrupted_members if member.component in vital_components)

@@ -1,7 +1,7 @@
 """Keep a container stopped while a restore or an import replaces the files of its volumes.
 
-An image may hold those files open or in memory. It would mix its own writes with the new files, and SQLite would
-delete a restored write-ahead log on exit.
+A running container may hold those files open or in memory. It would mix its own writes with the new files. If it
+uses SQLite, it would also delete a restored write-ahead log on exit.
 """
 
 import asyncio
@@ -21,19 +21,21 @@ STOP_NOTICE = "the application is stopped on all hosts until its volumes have th
 
 @contextmanager
 def application_stopped(cluster: Cluster, component: str, command: str) -> Iterator[None]:
-    """Stop an application on all hosts for a block, then start it and wait until it is healthy. Raises RunError.
+    """Keep an application stopped on all hosts during the ``with`` block, then start it and wait until it is healthy.
 
-    ``command`` names the operation for the lock. If the block fails, the application is started again. After an
-    interruption it stays stopped, because a server may still be replacing files.
+    ``command`` is the Holdfast command for which the cluster's lock is taken. If the block fails, the application is
+    started again. After an interruption it stays stopped, because a server may still be replacing files.
+    Raises RunError.
     """
-    # These checks refuse a restart that would erase files.
+    # Run each unit's `verify` command before stopping anything. It fails if a restart would erase files.
     asyncio.run(_run_for_units(cluster, component, command, lambda unit: unit.verify))
     say(f"stopping {component}; after an interruption, run the same command again to start it")
     try:
         asyncio.run(_run_for_units(cluster, component, command, lambda unit: ("systemctl", "stop", unit.name)))
         yield
     except KnownError:
-        # Under another command's name, the lock is refused while a server still runs the block's task.
+        # The application must not start while a server is still replacing files for `command`. Taking the lock under
+        # a different command name ensures that, because the lock is then refused.
         with suppress(KnownError):
             asyncio.run(_run_for_units(cluster, component, f"restart {component}", _start_argv))
         raise
@@ -47,7 +49,7 @@ def _start_argv(unit: Unit) -> tuple[str, ...]:
 async def _run_for_units(
     cluster: Cluster, component: str, command: str, make_argv: Callable[[Unit], tuple[str, ...]]
 ) -> None:
-    """Run a command for each running unit of a component, on all hosts together."""
+    """Run ``make_argv(unit)``, unless it is empty, for each running systemd unit of a component, all in parallel."""
     design = cluster.design
     async with cluster.hold_lock(command) as fleet:
         if fleet.unreachable:

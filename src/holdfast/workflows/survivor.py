@@ -50,7 +50,10 @@ def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: boo
 
 
 def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
-    """Return the cluster's layout. Raises UsageError if the cluster cannot continue from ``survivor``."""
+    """Return the cluster's layout: its hosts and their members, as of the last apply.
+
+    Raises UsageError if the cluster cannot continue from ``survivor``.
+    """
     spec, layout = cluster.design.spec, read_layout(cluster.vault.path.parent)
     if not cluster.file.is_file():
         raise UsageError("--survivor rewrites the cluster file, so it cannot read it from standard input")
@@ -83,9 +86,9 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     new_text = rewrite_for_survivor(old_text, spec, survivor, new_folder_number)
     # The source directories get a dummy digest, which is replaced with the real one in the next statement.
     survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
-    phase = make_departure_phase(
-        layout, make_design(replace(survivor_spec, sources=spec.sources, secret_variables=spec.secret_variables))
-    )
+    survivor_spec = replace(survivor_spec, sources=spec.sources, secret_variables=spec.secret_variables)
+    # The phase describes the step from the current layout to the survivor alone. It "releases" the lost hosts.
+    phase = make_departure_phase(layout, make_design(survivor_spec))
     lost_hosts = ", ".join(host.name for host in phase.released)
     if not layout.survivor:
         say(f"checking that {lost_hosts} do not answer, and comparing {survivor} with the backups")

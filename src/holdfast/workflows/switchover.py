@@ -40,7 +40,9 @@ async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_
     design, component = cluster.design, members[0].component
     readings = await cluster.observe(members)
     if not members_in_roles(readings, design.components[component].leading.roles):
-        resumed_operation = Operation(switchover_command(design.contexts[members[0]].layer.name, target_host), ())
+        # There is no leader, so an interrupted switchover may still be running on a server.
+        layer = design.contexts[members[0]].layer.name
+        resumed_operation = Operation(switchover_command(layer, target_host), steps=())
         async with cluster.open_fleet() as fleet, locked(fleet, resumed_operation.command) as running_tasks:
             is_running = bool(running_tasks)
         if is_running:

@@ -47,7 +47,10 @@ def local_url(url: str, port: int, ca_file: Path) -> str:
 
 
 def client_variables(variable: str, url: str) -> dict[str, str]:
-    """Return a command's variables: the URL and, for a database, its parts, because some clients take no URL."""
+    """Return the environment variables for a local client program: ``variable``, set to ``url``.
+
+    For a database, the URL's parts are set as separate variables too, because some clients do not accept a URL.
+    """
     parts = urlsplit(url)
     login = {
         "DB_HOST": parts.hostname or "",
