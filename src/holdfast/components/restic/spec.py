@@ -7,8 +7,10 @@ from holdfast.model.storage import Repository, repositories, repositories_served
 
 def layers_with_files(spec: Spec, host: str = "") -> tuple[str, ...]:
     """Return the layers whose files are backed up, sorted; with ``host``, only those with files on that host."""
-    hosts = {layer.name: layer.options.hosts_with_files(spec, layer.hosts) for layer in spec.layers.values()}
-    return tuple(name for name, layer_hosts in hosts.items() if (host in layer_hosts if host else layer_hosts))
+    file_hosts = {layer.name: layer.options.hosts_with_files(spec, layer.hosts) for layer in spec.layers.values()}
+    if host:
+        return tuple(name for name, hosts in file_hosts.items() if host in hosts)
+    return tuple(name for name, hosts in file_hosts.items() if hosts)
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -27,7 +29,7 @@ def source_hosts_of(spec: Spec) -> tuple[str, ...]:
 
 
 def maintained_repositories(context: Context) -> tuple[Repository, ...]:
-    """Return the repositories that a member initialises, prunes and verifies."""
+    """Return the repositories that the host of ``context`` initialises, prunes and verifies."""
     return repositories_served_by(context.spec, context.layer, context.host.name, storage_maintainers(context.spec))
 
 
@@ -37,21 +39,21 @@ def storage_maintainers(spec: Spec) -> tuple[str, ...]:
     Maintenance needs the encryption keys of both file backups and database backups. Hosts with a database are
     preferred, because they already have both keys.
     """
-    return tuple(host for host in source_hosts_of(spec) if databases_with_own_backups(spec, host)) or source_hosts_of(
-        spec
-    )
+    source_hosts = source_hosts_of(spec)
+    database_hosts = tuple(host for host in source_hosts if databases_with_own_backups(spec, host))
+    return database_hosts or source_hosts
 
 
 def accessible_databases(spec: Spec, layer: Layer, host: str) -> tuple[Layer, ...]:
     """Return the databases whose backups a host makes or maintains. No other host gets the key to those backups."""
-    is_maintainer = repositories_served_by(spec, layer, host, storage_maintainers(spec))
-    return databases_with_own_backups(spec, "" if is_maintainer else host)
+    is_maintainer = bool(repositories_served_by(spec, layer, host, storage_maintainers(spec)))
+    return databases_with_own_backups(spec) if is_maintainer else databases_with_own_backups(spec, host)
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
     """Return the layers for which ``host`` has the key that signs their file backups.
 
-    A host that stores a repository has the keys of all layers. Any other host has those of the layers that it runs.
+    A host that stores a repository has the keys of all layers. Other hosts have keys only for their own layers.
     """
     return layers_with_files(spec) if has_repository(spec, layer, host) else layers_with_files(spec, host)
 
@@ -63,16 +65,21 @@ def has_repository(spec: Spec, layer: Layer, host: str) -> bool:
 
 def has_untrusted_writers(spec: Spec, layer: Layer, owner: str) -> bool:
     """Return whether some host can write to the repositories, but lacks the signing key of the layer ``owner``."""
-    others = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
-    return any(owner not in signed_layers(spec, layer, host) for host in others)
+    other_hosts = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
+    return any(owner not in signed_layers(spec, layer, host) for host in other_hosts)
 
 
 def state_storages(context: Context) -> tuple[str, ...]:
-    """Return the off-site repositories to which a member sends the cluster's state."""
+    """Return the off-site repositories to which the host of ``context`` sends the cluster's encrypted state."""
     return tuple(repository.location for repository in maintained_repositories(context) if repository.offsite)
 
 
 def databases_with_own_backups(spec: Spec, host: str = "") -> tuple[Layer, ...]:
-    """Return the databases that make their own backups; with ``host``, only those that make them on that host."""
-    hosts = {name: layer.options.hosts_with_own_backups(layer.hosts) for name, layer in spec.layers.items()}
-    return tuple(spec.layers[name] for name in hosts if (host in hosts[name] if host else hosts[name]))
+    """Return the databases that produce backups with their own tools, and store them in restic's repositories.
+
+    With ``host``, return only the databases that produce backups on that host.
+    """
+    backup_hosts = {name: layer.options.hosts_with_own_backups(layer.hosts) for name, layer in spec.layers.items()}
+    if host:
+        return tuple(spec.layers[name] for name, hosts in backup_hosts.items() if host in hosts)
+    return tuple(spec.layers[name] for name, hosts in backup_hosts.items() if hosts)

@@ -1,4 +1,4 @@
-"""Off-site copies of the cluster's state, for recovery after the loss of all servers."""
+"""Off-site copies of the cluster's state (secrets, releases and history), for recovery if all servers are lost."""
 
 from holdfast.components.restic.storage import storage_settings
 from holdfast.model.backup import STATE_FETCH_FOLDER, STATE_FOLDER, StateCopy
@@ -11,7 +11,7 @@ STATE_REPOSITORY = "sealed"
 
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
-    """Return a `StateCopy` for every off-site storage."""
+    """Return, for every off-site storage, the files and the command with which a new server fetches the state."""
     script, target = f"{STATE_FETCH_FOLDER}/fetch", f"{STATE_FETCH_FOLDER}/state"
     copies = []
     for repository in repositories(spec, layer):

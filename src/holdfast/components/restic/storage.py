@@ -15,12 +15,12 @@ def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> 
         case S3():
             host, _, port = storage.endpoint.partition(":")
             # Self-hosted S3 servers usually have no DNS name for each bucket, so the bucket goes into the URL's path.
-            lookup = "dns" if storage.endpoint.endswith(".amazonaws.com") else "path"
+            bucket_lookup = "dns" if storage.endpoint.endswith(".amazonaws.com") else "path"
             return {
                 "address": (host, int(port or 443)),
                 "repository": f"s3:https://{storage.endpoint}/{storage.bucket}/{folder}",
                 "options": [
-                    f"--option=s3.bucket-lookup={lookup}",
+                    f"--option=s3.bucket-lookup={bucket_lookup}",
                     *([f"--cacert={path_prefix}ca"] if storage.ca else []),
                 ],
                 "environment": {
@@ -32,13 +32,13 @@ def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> 
         case Sftp():
             host, _, port = storage.server.partition(":")
             login = f"{escape_marks(storage.user)}@{host}"
-            ssh = (
+            ssh_options = (
                 f"-i {path_prefix}key -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 "
                 f"-o UserKnownHostsFile={path_prefix}known_hosts -o ServerAliveInterval=30"
             )
             return {
                 "address": (host, int(port or 22)),
                 "repository": f"sftp://{login}:{port or 22}/{storage.path.rstrip('/')}/{folder}",
-                "options": [f"--option=sftp.args={ssh}"],
+                "options": [f"--option=sftp.args={ssh_options}"],
             }
     raise TypeError(f"unsupported kind of storage: {storage.location}")

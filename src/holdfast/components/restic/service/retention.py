@@ -2,10 +2,12 @@
 
 A stream is a snapshot that holds a database's full backup or one of its binlog files; see `streams.py`.
 
-A snapshot expires only when newer ones supersede it. Clients write the times of their snapshots, and a client may be
-an intruder. So a snapshot whose time differs from the time of its arrival in the repository never supersedes another.
-Neither does a snapshot with a fault: one that is unsigned, incomplete or repaired, or has failed a restore test. A
-snapshot without a fault is called clean.
+A snapshot expires only when newer ones supersede it. Two kinds of snapshot never supersede another:
+
+- An *implausible* snapshot has a timestamp that differs from the time of its arrival in the repository. The host that
+  made the backup sets the timestamp, so an intruder on that host could forge it.
+- A snapshot with a *fault* is unsigned, incomplete or repaired, or has failed a restore test. A snapshot without a
+  fault is called *clean*.
 """
 
 import time
@@ -29,9 +31,11 @@ KEEP_ALL_S = 2 * DAY_S
 
 def expire(repository: Repository) -> None:
     """Remove expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
-    now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().pruned_at
-    # Periods without backups usually do not count towards the retention. On a full disk they must count, because
-    # backups can resume only after old ones have expired.
+    now = time.time()
+    all_snapshots = list_snapshots(repository)
+    prune_times = read_progress().pruned_at
+    # `retention_start` extends the retention by the long gaps between ``clean_times``, so that an outage expires no
+    # backups. A full repository gets no such extension, because backups can resume only after old ones have expired.
     clean_times = [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
     if refusal_reason(repository):
         clean_times = []
@@ -39,6 +43,7 @@ def expire(repository: Repository) -> None:
     expired_ids = find_expired(
         all_snapshots, arrival_times(repository), now, keep_s, holds_databases=repository.holds_databases
     )
+    # Attachments are extra snapshots with data about a backup, such as its test results. They expire with the backup.
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
@@ -67,7 +72,10 @@ def find_expired(
     *,
     holds_databases: bool,
 ) -> list[str]:
-    """Return the ids of all snapshots that have expired. ``arrived_at`` is the result of `arrival_times`."""
+    """Return the ids of all snapshots that have expired.
+
+    ``arrived_at`` is the result of `arrival_times`, and ``keep_s`` is the retention period.
+    """
     cutoff = now - keep_s
     plausible_snapshots = [
         snapshot
@@ -79,24 +87,24 @@ def find_expired(
     if holds_databases:
         base_times = find_base_backup_times(plausible_snapshots, cutoff)
         implausible_streams = (stream for stream in all_snapshots if stream not in plausible_snapshots)
-        suspect_ids = [
+        expired_unreliable_ids = [
             stream.id
             for stream in implausible_streams
             if arrived_at.get(stream.id, now) < base_times.get(stream.database, 0)
         ]
-        return [*expired_streams(plausible_snapshots, cutoff), *suspect_ids]
+        return [*expired_streams(plausible_snapshots, cutoff), *expired_unreliable_ids]
     clean_snapshots = [snapshot for snapshot in plausible_snapshots if not snapshot.fault]
     newest_by_series = {
         series_key(snapshot): snapshot.ended_at
         for snapshot in sorted(clean_snapshots, key=lambda snapshot: snapshot.ended_at)
     }
-    suspect_ids = [
+    expired_unreliable_ids = [
         snapshot.id
         for snapshot in all_snapshots
         if snapshot.application and snapshot not in clean_snapshots
         if arrived_at.get(snapshot.id, snapshot.ended_at) < min(cutoff, newest_by_series.get(series_key(snapshot), 0))
     ]
-    return [*expired_files(clean_snapshots, keep_s), *suspect_ids]
+    return [*expired_files(clean_snapshots, keep_s), *expired_unreliable_ids]
 
 
 def has_plausible_times(snapshot: Snapshot, arrived_at: float) -> bool:
@@ -105,16 +113,22 @@ def has_plausible_times(snapshot: Snapshot, arrived_at: float) -> bool:
 
 
 def series_key(snapshot: Snapshot) -> tuple[str, ...]:
-    """Return the key of a snapshot's series. Within a series, newer snapshots supersede older ones."""
-    return (snapshot.database,) if snapshot.database else (snapshot.application, snapshot.host, str(snapshot.is_undo))
+    """Return the key of a snapshot's series. Within a series, newer snapshots supersede older ones.
+
+    A series holds the streams of one database, or the file backups of one application on one host. The backups that
+    are made just before a restore (``is_undo``) form a separate series.
+    """
+    if snapshot.database:
+        return (snapshot.database,)
+    return (snapshot.application, snapshot.host, str(snapshot.is_undo))
 
 
 def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]:
     """Return the ids of expired file backups.
 
     A backup's age is measured from the newest backup of its series, which therefore never expires. The exception is a
-    backup of shared folders that a host made on behalf of their usual host. Its age is measured from the newest
-    backup of the same folders, whichever host made that.
+    fallback backup, which a second host makes of shared folders while their usual host makes none. Its age is
+    measured from the newest backup of the same folders on any host.
     """
     backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended_at)
     newest_by_series = {series_key(backup): backup.ended_at for backup in backups}
@@ -125,12 +139,13 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
         if backup.is_fallback_backup
     }
     last_of_day = {(series_key(backup), backup.ended_at // DAY_S): backup.id for backup in backups}
-    return [
-        backup.id
-        for backup in backups
-        if (age_s := newest_by_series[series_key(backup)] - backup.ended_at) > KEEP_ALL_S
-        and (age_s > keep_s or last_of_day[series_key(backup), backup.ended_at // DAY_S] != backup.id)
-    ]
+    expired_ids = []
+    for backup in backups:
+        age_s = newest_by_series[series_key(backup)] - backup.ended_at
+        is_last_of_day = last_of_day[series_key(backup), backup.ended_at // DAY_S] == backup.id
+        if age_s > KEEP_ALL_S and (age_s > keep_s or not is_last_of_day):
+            expired_ids.append(backup.id)
+    return expired_ids
 
 
 def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[str, float]:
@@ -139,7 +154,7 @@ def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[s
     A database whose last restore test failed is left out, because its untested backups may be damaged too.
     """
     full_backups = sorted((stream for stream in streams if stream.kind == FULL), key=lambda backup: backup.started_at)
-    last_fault = {
+    last_test_faults = {
         backup.database: backup.fault
         for backup in sorted(full_backups, key=lambda backup: backup.tested_at)
         if backup.tested_at
@@ -147,7 +162,7 @@ def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[s
     return {
         backup.database: backup.started_at
         for backup in full_backups
-        if backup.ended_at <= cutoff and not (backup.fault or last_fault.get(backup.database))
+        if backup.ended_at <= cutoff and not (backup.fault or last_test_faults.get(backup.database))
     }
 
 
@@ -164,9 +179,10 @@ def expired_streams(all_snapshots: Iterable[Snapshot], cutoff: float) -> list[st
         for stream in streams
         if stream.kind != FULL and not stream.fault
     }
-    return [
-        stream.id
-        for stream in streams
-        if stream.started_at < base_times.get(stream.database, 0)
-        or last_uploads.get((stream.database, stream.host, stream.name), stream.id) != stream.id
-    ]
+    expired_ids = []
+    for stream in streams:
+        precedes_base_backup = stream.started_at < base_times.get(stream.database, 0)
+        last_upload_id = last_uploads.get((stream.database, stream.host, stream.name), stream.id)
+        if precedes_base_backup or stream.id != last_upload_id:
+            expired_ids.append(stream.id)
+    return expired_ids

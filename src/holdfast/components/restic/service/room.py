@@ -1,7 +1,7 @@
 """Refuse backups while a repository's disk is nearly full, because a database may need the remaining space.
 
-The repository's host watches its disk while the REST server runs. When the disk is nearly full, it creates a marker
-file, whose existence clients check over HTTP.
+The host that stores a repository offers it to other hosts through restic's REST server, and monitors the disk. When
+the disk is nearly full, the host creates a marker file. Clients check over HTTP whether that file exists.
 """
 
 import http.client
@@ -29,10 +29,11 @@ def refusal_reason(repository: Repository) -> str:
     if not (repository.certificates and repository.address):
         return ""
     ca_file, client_pem = repository.certificates
+    host, port = repository.address
     try:
         context = ssl.create_default_context(cafile=ca_file)
         context.load_cert_chain(client_pem)
-        with closing(peers.connect("{}:{}".format(*repository.address), context, REQUEST_TIMEOUT_S)) as connection:
+        with closing(peers.connect(f"{host}:{port}", context, REQUEST_TIMEOUT_S)) as connection:
             connection.request("HEAD", f"/{FULL_MARKER}")
             return disks.BACKUPS_REFUSED_MESSAGE if connection.getresponse().status == http.client.OK else ""
     except peers.PEER_ERRORS:
@@ -49,7 +50,8 @@ def serve(folder: Path, server_argv: Sequence[str]) -> int:
         for _ in polls(FOREVER, disks.BACKUP_WATCH_INTERVAL_S):
             if process.poll() is not None:
                 break
-            if (is_full := bool(disks.find_backup_obstacle(folder))) != marker.exists():
+            is_full = bool(disks.find_backup_obstacle(folder))
+            if is_full != marker.exists():
                 set_full_marker(marker, is_full=is_full)
         return process.returncode
 

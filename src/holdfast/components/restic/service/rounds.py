@@ -1,9 +1,8 @@
-"""Rounds of backups, in which the applications of a host take turns.
+"""Back up the applications of a host in rounds. In a *round*, each application gets a *turn* of at most `TURN_S`.
 
-An application can make its backup take arbitrarily long, with sparse files or hard links that need no disk space.
-That must not delay the other applications. So a backup that outlasts its turn continues in parallel with later
-backups and rounds. It is not aborted: restic would then start over, and the first backup of a large folder would
-never end.
+One application's backup can take arbitrarily long, for example if the application creates huge sparse files or many
+hard links. A slow backup must not delay the other applications, so when its turn ends it continues in the background.
+It is not aborted, because restic would then start over, and the first backup of a large folder would never end.
 """
 
 import time
@@ -57,10 +56,13 @@ class RunningBackup:
 
 
 def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s: float) -> RunningBackup:
-    """Start the backup of an application in a background thread."""
+    """Start the backup of the application ``name`` in a background thread.
+
+    For ``overdue_after_s``, see `OVERDUE_AFTER_S`.
+    """
     backup = RunningBackup(time.time())
 
-    def work() -> None:
+    def back_up() -> None:
         try:
             with locks.hold_lock(application_lock(name), DATA_TIMEOUT_S):
                 excluded_file = find_oversized_file(read_settings().applications[name])
@@ -70,7 +72,7 @@ def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s:
             failures = {repository.label: HostError(f"{name}: {error}") for repository in repositories}
             backup.outcome.set_result(BackupOutcome(failures, ""))
 
-    run_in_background(work)
+    run_in_background(back_up)
     return backup
 
 
@@ -84,7 +86,9 @@ def run_round(
     ``running_backups`` holds the backups that have outlasted their turn, and is updated in place. The caller holds
     `host_lock`.
     """
-    started_at, folders, failures = time.time(), folders_to_back_up(), prepare_all(repositories)
+    started_at = time.time()
+    folders = folders_to_back_up()
+    failures = prepare_all(repositories)
     ready_repositories = [repository for repository in repositories if repository.label not in failures]
     for name in filter(has_complete_files, read_settings().applications):
         if ready_repositories and name not in running_backups:
@@ -92,30 +96,36 @@ def run_round(
             if wait([backup.outcome], TURN_S).done:
                 errors = backup.outcome.result().failures
                 locked_labels = {label for label, error in errors.items() if isinstance(error, LockedError)}
-                ready_repositories = [ready for ready in ready_repositories if ready.label not in locked_labels]
+                ready_repositories = [
+                    repository for repository in ready_repositories if repository.label not in locked_labels
+                ]
     finished_names = [name for name, backup in running_backups.items() if backup.outcome.done()]
     outcomes = {name: running_backups.pop(name).outcome.result() for name in finished_names}
     for outcome in outcomes.values():
         failures = {label: str(error) for label, error in outcome.failures.items()} | failures
-    succeeded = {repository.label: started_at for repository in repositories if repository.label not in failures}
+    backup_times = {repository.label: started_at for repository in repositories if repository.label not in failures}
     previous, applications = read_progress(), read_settings().applications.keys()
-    not_succeeded = {repository.label for repository in read_settings().file_repositories} - succeeded.keys()
-    earlier_starts = {
-        name: since for name, since in previous.running_since.items() if name in applications - outcomes.keys()
-    }
-    excluded_files = previous.excluded_files | {name: result.excluded_file for name, result in outcomes.items()}
+    # A repository keeps its recorded error until a backup to it succeeds.
+    labels_without_backup = {repository.label for repository in read_settings().file_repositories} - set(backup_times)
+    earlier_errors = {label: reason for label, reason in previous.errors.items() if label in labels_without_backup}
+    # A slow backup keeps its recorded start time until it finishes, even if this program was restarted meanwhile.
+    unfinished_names = applications - outcomes.keys()
+    earlier_starts = {name: since for name, since in previous.running_since.items() if name in unfinished_names}
     current_starts = {name: slow_backup.started_at for name, slow_backup in running_backups.items()}
+    excluded_files = previous.excluded_files | {name: result.excluded_file for name, result in outcomes.items()}
+    has_tried_all_repositories = len(repositories) == len(read_settings().file_repositories)
     update_progress(
         round_started_at=started_at,
-        newest_backup_at=previous.newest_backup_at | succeeded,
-        errors={label: reason for label, reason in previous.errors.items() if label in not_succeeded} | failures,
+        newest_backup_at=previous.newest_backup_at | backup_times,
+        errors=earlier_errors | failures,
         running_since=current_starts | earlier_starts,
         excluded_files={name: path for name, path in excluded_files.items() if path and name in applications},
-        folders=folders if len(repositories) == len(read_settings().file_repositories) else previous.folders,
+        folders=folders if has_tried_all_repositories else previous.folders,
     )
     updated_repositories = [
-        repository for repository in repositories if repository.label in succeeded and applications
+        repository for repository in repositories if repository.label in backup_times and applications
     ]
+    # The updated repositories have all received the same files, so the files are counted only in the first one.
     for listing in list_repositories(updated_repositories[:1]):
         update_progress(file_counts=count_backed_up_files(listing.snapshots, read_settings().host, time.time()))
     return failures
@@ -129,6 +139,7 @@ def back_up_all(repositories: Sequence[Repository], overdue_after_s: float = OVE
     if running_backups:
         wait([backup.outcome for backup in running_backups.values()])
         with host_lock():
+            # A round without repositories starts no backup. It only records the backups that have finished.
             failures = run_round(running_backups, ()) | failures
     return failures
 
@@ -186,10 +197,10 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.
     for repository in (*read_settings().database_repositories, *read_settings().file_repositories):
-        seems_unlocked = repository.holds_databases or not (running_backups or repository.label in failures)
+        may_be_locked = not repository.holds_databases and (running_backups or repository.label in failures)
         try:
             # Retention always runs on a full repository, to free space.
-            if repository.is_maintained_here and (seems_unlocked or refusal_reason(repository)):
+            if repository.is_maintained_here and (not may_be_locked or refusal_reason(repository)):
                 expire(repository)
         except HostError as error:
             print(error)

@@ -1,4 +1,4 @@
-"""This host's settings from the design: its repositories, and the folders of its applications."""
+"""This host's backup settings, which `holdfast apply` writes: its repositories, and its applications' folders."""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -26,13 +26,15 @@ class Repository:
     - ``location``: its path or URL for restic.
     - ``is_maintained_here``: this host creates, prunes and verifies it.
     - ``is_local``: it is on this host's disk.
-    - ``certificates``: for a repository on another host, the paths of the CA's certificate and of this host's own.
+    - ``address``: the host and port of its server.
+    - ``certificates``: for a repository on another host, the paths of the CA certificate and the client certificate.
+    - ``options``, ``environment``: additional options and environment variables for restic.
     - ``secrets``: maps environment variables to the files with their values.
-    - ``state_location``: the location of another repository in the same storage, which holds the cluster's state;
-      "" if there is none.
+    - ``state_location``: the location of another repository in the same storage, which holds the cluster's state
+      (its secrets, releases and history); "" if there is none.
     - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
-    - ``holds_databases``: it holds the backups of databases instead of files, and has its own key.
-    - ``layer``: the database layer whose backups it holds; "" for the first one. Each layer has its own key.
+    - ``holds_databases``: it holds the backups of databases instead of files. Each database layer has its own key.
+    - ``layer``: the database layer whose backups it holds; "" for the cluster's first database layer.
     """
 
     label: str
@@ -51,7 +53,7 @@ class Repository:
 
     @property
     def database_set(self) -> str:
-        """The name that the key and the other files of a repository of databases have on this host."""
+        """For a repository of database backups, the name under which this host stores its key and related files."""
         return f"databases-{self.layer}" if self.layer else "databases"
 
     @property
@@ -74,7 +76,7 @@ class Application:
     - ``fallback_folders``: shared folders that this host backs up only while their usual host does not.
     - ``has_untrusted_writers``: some host that lacks the application's signing key can write to the repositories, and
       so could forge a backup of these files.
-    - ``bulk_load_command``: copies a whole directory into a shared folder; see `SharedFolderTerms`.
+    - ``bulk_load_command``: the command that copies a whole directory into a shared folder; see `SharedFolderTerms`.
     - ``volumes``: the folders of a container's volumes. Their files keep their own owners, instead of ``user``.
     """
 
@@ -114,13 +116,14 @@ class ResticSettings:
 
 
 def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:
-    """Return the off-site repositories of the site that uses ``folder`` in the off-site storages.
+    """Return the off-site repositories among ``repositories``, with their locations changed to ``folder``.
 
-    Each site has its own folder there. If ``folder`` is empty, ``repositories`` is returned unchanged.
+    Each of a cluster's two sites has its own folder in an off-site storage, so this gives access to the other site's
+    backups. If ``folder`` is empty, ``repositories`` is returned unchanged.
     """
 
     def relocate(repository: Repository) -> Repository:
-        storage, _, name = repository.location.rsplit("/", 2)
+        storage, _own_folder, name = repository.location.rsplit("/", 2)
         return replace(repository, location=f"{storage}/{folder}/{name}", is_maintained_here=False, state_location="")
 
     if not folder:

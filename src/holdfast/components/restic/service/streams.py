@@ -1,6 +1,9 @@
-"""Streams: the uploads of databases that make their own backups.
+"""Upload, list and download the backups that a database engine produces with its own tools.
 
-A stream is the output of a command, such as a full backup or a binlog file, stored as one snapshot.
+A *stream* is the output of a command, such as a full backup or a binlog file, stored as one restic snapshot.
+
+In these functions, ``layer`` names a database layer; "" means the cluster's first one. Each of a cluster's two sites
+has its own folder in the off-site storages. ``folder`` selects such a folder; "" means this site's own repositories.
 """
 
 from collections.abc import Iterable
@@ -32,12 +35,12 @@ def upload(
     """
     repository = find_database_repository(label, layer)
     tag_list = ",".join((f"of={database}", f"what={kind}", *tags))
-    # The command may switch to an untrusted user, who could then read the storage's credentials in its environment.
-    hidden_variables = (f"--unset={variable}" for variable in (*repository.environment, *repository.secrets))
-    source = ("--stdin-filename", name, "--stdin-from-command", "--", "env", *hidden_variables, *command)
+    # Remove the storage's credentials from the command's environment, because it may switch to an untrusted user.
+    unset_options = (f"--unset={variable}" for variable in (*repository.environment, *repository.secrets))
+    source_args = ("--stdin-filename", name, "--stdin-from-command", "--", "env", *unset_options, *command)
     # A binlog upload does not wait long for a locked repository, because the next run repeats it anyway.
     lock_wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
-    backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tag_list, *source)
+    backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tag_list, *source_args)
     try:
         restic(repository, lock_wait, *backup_args)
     except NoRepositoryError:
@@ -48,15 +51,15 @@ def upload(
 
 
 def download(label: str, snapshot_id: str, name: str, folder: str = "", layer: str = "") -> None:
-    """Print the stream with the file name ``name``. For ``folder``, see `list_streams`. Raises HostError."""
+    """Print the stream with the file name ``name``. Raises HostError."""
     repository = find_database_repository(label, layer, folder)
     check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot_id, f"/{name}", stdout=None))
 
 
 def list_streams(database: str, folder: str = "", layer: str = "") -> list[dict[str, object]]:
-    """Return the streams of ``database`` in every repository.
+    """List the streams of ``database``.
 
-    With ``folder``, list the streams of the site that uses this folder in the off-site storages.
+    Returns one entry per repository, with its label ("place"), its streams ("kept") and any error ("error").
     """
     listings = list[dict[str, object]]()
     for listing in list_repositories(repositories_of(layer, folder)):
@@ -68,13 +71,13 @@ def list_streams(database: str, folder: str = "", layer: str = "") -> list[dict[
 
 
 def repositories_of(layer: str, folder: str) -> list[Repository]:
-    """Return the repositories of a database layer; "" is the first layer. For ``folder``, see `list_streams`."""
+    """Return the repositories of a database layer."""
     repositories = repositories_in_folder(read_settings().database_repositories, folder)
     return [repository for repository in repositories if repository.layer == layer]
 
 
 def find_database_repository(label: str, layer: str, folder: str = "") -> Repository:
-    """Return the database repository with this label. For ``folder``, see `list_streams`. Raises HostError."""
+    """Return the database repository with this label. Raises HostError."""
     for repository in repositories_of(layer, folder):
         if repository.label == label:
             return repository
