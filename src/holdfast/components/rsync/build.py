@@ -1,4 +1,4 @@
-"""The parts of one host: an rsync server, and the mirror service.
+"""Build the two services that copy a shared folder between sites: an rsync server, and the mirror.
 
 The server offers this site's shared folder to the other site. The mirror copies the other site's folder to this site.
 """
@@ -21,11 +21,11 @@ from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.volumes import is_volume
 
-PORT, PURPOSE = 8874, "mirror"
+PORT, CERTIFICATE_PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
 # The TLS options for socat, which verifies the peer's certificate by default.
-TLS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
+TLS_OPTIONS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -38,23 +38,27 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     return Declaration(
         needs=(Need("shared-folder", scope="here", connects=False),),
         peers=(Peer(PORT, "mirroring of files", between_sites=True),),
-        identities=(PURPOSE,),
+        identities=(CERTIFICATE_PURPOSE,),
     )
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", build_mirror_settings(context)
-    identity = f"{value_mark(f'{identity_name}.crt')}\n{value_mark(f'{identity_name}.key')}\n"
+    mirror_settings = build_mirror_settings(context)
+    identity_name = f"pki/{CERTIFICATE_PURPOSE}/{context.host.name}"
+    certificate_and_key = f"{value_mark(f'{identity_name}.crt')}\n{value_mark(f'{identity_name}.key')}\n"
     values = mirror_settings | {"folder": FOLDER, "node": NODE}
-    values["is_current"] = " ".join(_shared_folder(context).check_copy_argv)
+    # The server runs this command to check that the copy of the shared folder on this host's disk is up to date.
+    values["is_current"] = " ".join(_shared_folder_terms(context).check_copy_argv)
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),
         Directory(FOLDER, mode=0o700),
         code_digest_file(MIRROR, "rsync"),
-        _config_file(SERVER, f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt")),
-        File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
+        _config_file(SERVER, f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{CERTIFICATE_PURPOSE}.crt")),
+        File(
+            f"{FOLDER}/host.pem", certificate_and_key, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True
+        ),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
         _config_file(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
         systemd_unit(SERVER, render(__package__, "server.service.j2", **values)),
@@ -65,14 +69,14 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def build_mirror_settings(context: Context) -> dict[str, object]:
-    """Return the `MirrorSettings` of `service/copying.py`, under their stored keys."""
+    """Return the `MirrorSettings` of `service/copying.py` as JSON data. That class explains the keys."""
     spec, layer = context.spec, context.layer
     assert spec.other_site
     return {
         "site": context.host.site,
         "layer": layer.name,
         "root": mount_point(layer.name),
-        "local_copy": _shared_folder(context).local_copy,
+        "local_copy": _shared_folder_terms(context).local_copy,
         "run": f"{REPORTS_FOLDER}/{layer.name}",
         "owners": {
             path.rpartition("/")[2]: application_uid(application)
@@ -90,20 +94,21 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
         ),
         "far": {name: spec.host(name).address for name in spec.other_site.layers[layer.name].hosts},
         "port": PORT,
-        "tls": TLS,
+        "tls": TLS_OPTIONS,
     }
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that removes the mirror's state, after a site was removed.
 
-    The state includes the term, a counter of the switches between sites. If a second site is added later, the term
+    The state includes the *term*, a counter of the switches between sites. If a second site is added later, the term
     starts at 1 again, and a mirror that remembered a higher term would do nothing.
     """
-    return ("rm", "-f", "--", *(f"{mount_point(context.layer.name)}/.mirror.{suffix}" for suffix in ("json", "lock")))
+    shared_folder = mount_point(context.layer.name)
+    return ("rm", "-f", "--", f"{shared_folder}/.mirror.json", f"{shared_folder}/.mirror.lock")
 
 
-def _shared_folder(context: Context) -> SharedFolderTerms:
+def _shared_folder_terms(context: Context) -> SharedFolderTerms:
     return context.bindings_of(SharedFolderTerms)[0].offer.terms
 
 

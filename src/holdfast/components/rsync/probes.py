@@ -1,7 +1,8 @@
-"""The mirror's probe.
+"""Probe the mirror, the service that copies the other site's shared folder to this site.
 
-It reports whether the rsync server and the mirror run, and why the last copy failed. If this site has returned after
-being declared lost, the probe also reports the folder with the files that the other site never received.
+The probe reports whether the rsync server and the mirror run, and why the last copy failed. A site that returns after
+a forced failover may have files that the other site never received. The mirror moves such files to a folder named
+``lost-*``, and the probe reports that folder too.
 """
 
 from holdfast.components.rsync.build import MIRROR, SERVER

@@ -1,17 +1,18 @@
-"""Interpret the answer of the mirror's probe."""
+"""Interpret the answer of the probe of the mirror, the service that copies files between the sites."""
 
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code
 
 
 def read_mirror(answer: Answer) -> Reading:
-    """Return the reading for the states of the rsync server and of the mirror, and for the mirror's last failure.
+    """Return DOWN unless both the rsync server and the mirror run. Otherwise return OK, with any warnings.
 
-    "lost" in ``answer`` names a folder with files that the mirror set aside after this site was declared lost.
+    ``answer["lost"]`` names a folder with files that this site had not passed on before a forced failover.
     """
-    server, mirror = answer["units"]
-    if {server, mirror} != {"active"}:
-        return Reading(State.DOWN, reason=f"the rsync server is {server}, and the mirror service is {mirror}")
+    server_state, mirror_state = answer["units"]
+    if server_state != "active" or mirror_state != "active":
+        reason = f"the rsync server is {server_state}, and the mirror service is {mirror_state}"
+        return Reading(State.DOWN, reason=reason)
     warnings = {}
     if answer["failure"]:
         warnings[Code.MIRROR_FAILING] = f"mirroring fails: {answer['failure'].splitlines()[0]}"

@@ -2,6 +2,9 @@
 
 The standby site's folder is closed, which means that applications cannot enter it. Every host of a site reports the
 folder's state. Only the host that holds the lock may close, mirror or open the folder.
+
+The *site in charge* is the one that takes writes, and a *term* is a numbered period in which one site is in charge.
+A site is *declared lost* when an operator forces a failover to the other site without its cooperation.
 """
 
 import os
@@ -24,7 +27,7 @@ from .copying import GROUP, TICK_S, MirrorSettings, PassHistory, SuspectSourceEr
 from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
 # These files lie at the top of the shared folder, where only root can write.
-STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
+STATE_FILE, LOCK_FILE = Path(".mirror.json"), Path(".mirror.lock")
 # The wait after closing the folder or taking the lock. Other hosts cache modes and small files for a second, and
 # writes that are in progress need time to finish.
 SETTLE_S = 3.0
@@ -34,18 +37,19 @@ PAUSE_S = 5.0
 
 def save_state(state: FolderState) -> None:
     """Write the state file. Raises OSError, for example if the shared folder has been unmounted."""
-    records.write(Path.cwd() / STATE, state)
+    records.write(Path.cwd() / STATE_FILE, state)
 
 
 def report_and_read_view(settings: MirrorSettings) -> tuple[FolderState, SiteView]:
     """Report the folder's state; return that state and this host's view of both sites. Raises HostError, OSError."""
-    state = records.parse(FolderState, STATE.read_text())
+    state = records.parse(FolderState, STATE_FILE.read_text())
     sites.publish_report(settings.layer, state.report())
     return state, sites.read_view()
 
 
 def set_mode(mode: int) -> None:
     """Open or close the folder for the applications of all hosts."""
+    # The shared folder is the working directory.
     if Path().stat().st_mode & 0o777 != mode:
         os.chown(".", 0, GROUP)
         Path().chmod(mode)
@@ -65,13 +69,14 @@ def take_step(
     ``sources`` has the reports of the hosts to copy from. ``histories`` describes rsync's earlier passes over
     each application's folder, and is updated in place.
     """
-    # Clearing the history forces a full pass, which examines every file through the mounts. That matters most for
-    # the last pass before this site takes over.
+    # Without a history, rsync makes a full pass, which is slower but cannot miss a change (see `copying.py`). That
+    # matters most for the last pass before this site takes over.
     if step is not Step.COPY or not state.is_following:
         histories.clear()
 
     def check_same_term() -> None:
-        if report_and_read_view(settings)[1].term != term:
+        _, view = report_and_read_view(settings)
+        if view.term != term:
             raise HostError("a new term began during the copy")
 
     if step is Step.CLOSE:
@@ -83,7 +88,8 @@ def take_step(
         host, source = random.choice(list(sources.items()))  # noqa: S311
         generation = latest_generation(sources.values())
         # A site that was declared lost while in charge may have files that the other site never received.
-        lost_term = term.number if term.lost and state.last_open_term and not state.copied_until else 0
+        may_have_unsent_files = term.lost and state.last_open_term and not state.copied_until
+        lost_term = term.number if may_have_unsent_files else 0
         try:
             if not state.may_copy(source):
                 raise SuspectSourceError("the other site's folder was created separately and may be empty")
@@ -93,11 +99,12 @@ def take_step(
         except SuspectSourceError as error:
             raise HostError(
                 f"{error}: this site's files are left unchanged. "
-                f"To replace them with the other site's, remove {settings.root}/{STATE} here"
+                f"To replace them with the other site's, remove {settings.root}/{STATE_FILE} here"
             ) from error
         state = replace(state, origin=origin_of(source), generation=generation)
     if step is Step.COPY:
         return replace(state, is_following=True, copied_until=started_at)
+    # The remaining steps open the folder. After a forced failover, its version counter restarts at 0.
     generation = (term.number, 0) if term.lost else state.generation
     return FolderState(term.number, last_open_term=term.number, origin=state.origin, generation=generation)
 
@@ -108,7 +115,7 @@ def find_due_step(
     """Return the step that is due, with its sources, the folder's state and the term; None if no step is due.
 
     Also reports the folder's state, and opens or closes the folder to match that state. Increments the folder's
-    `FolderState.generation` once the other site has copied the current generation. Raises HostError, OSError.
+    version (`FolderState.generation`) once the other site has copied the current one. Raises HostError, OSError.
     """
     state, view = report_and_read_view(settings)
     remote_reports = view.reports(settings.layer, settings.remote_hosts)
@@ -120,7 +127,8 @@ def find_due_step(
         # A full disk must not stop the reports.
         with suppress(OSError):
             save_state(replace(state, generation=(lost_term, pass_count + 1)))
-    if step is Step.WAIT or (step is Step.COPY and state.is_following and time.monotonic() - last_step_at < PAUSE_S):
+    is_between_passes = step is Step.COPY and state.is_following and time.monotonic() - last_step_at < PAUSE_S
+    if step is Step.WAIT or is_between_passes:
         Path(settings.report_folder, "failure").unlink(missing_ok=True)
         return None
     return step, {host: remote_reports[host] for host in sources}, state, view.term
@@ -150,9 +158,9 @@ def reconcile(settings: MirrorSettings) -> None:
     if Path().stat().st_dev == Path("..").stat().st_dev:
         raise HostError(f"{settings.root} is not mounted")
     try:
-        with locks.hold_lock(Path.cwd() / LOCK, timeout_s=0):
+        with locks.hold_lock(Path.cwd() / LOCK_FILE, timeout_s=0):
             time.sleep(SETTLE_S)
-            if not STATE.exists():
+            if not STATE_FILE.exists():
                 save_state(FolderState(origin=uuid4().hex))
             run_steps(settings)
     except locks.LockBusyError:

@@ -9,7 +9,7 @@ OUT_FORMAT = "--out-format=item %i %n"
 CHANGE_LINE = re.compile(rb"item (.{11}) (.+?)/?\n")
 # rsync prints an unprintable byte as a backslash, "#" and three octal digits.
 ESCAPE = re.compile(rb"\\#([0-3][0-7]{2})")
-# rsync compares every file name with every listed path. With more paths than this, a full pass is just as fast.
+# rsync compares every file name with every listed path. With more paths than this, a run without a list is as fast.
 MAX_PATHS = 10_000
 
 
@@ -24,9 +24,10 @@ class Changes:
 def parse_changes(lines: Iterable[bytes]) -> Changes | None:
     """Return the changes that rsync has printed in `OUT_FORMAT`; None for more than `MAX_PATHS`."""
     updated, deleted = set[bytes](), set[bytes]()
-    for item in filter(None, map(CHANGE_LINE.fullmatch, lines)):
-        path = ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[2])
-        if item[1].startswith(b"*deleting"):
+    for match in filter(None, map(CHANGE_LINE.fullmatch, lines)):
+        summary, escaped_path = match.groups()
+        path = ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), escaped_path)
+        if summary.startswith(b"*deleting"):
             deleted.add(path)
         else:
             updated.add(path)
@@ -47,7 +48,11 @@ def include_rules(paths: Collection[bytes]) -> bytes:
     """Return the input of ``--include-from`` with ``--from0`` that matches these paths and their directories."""
     split_paths = [path.split(b"/") for path in paths]
     paths_and_parents = {b"/".join(names[: depth + 1]) for names in split_paths for depth in range(len(names))}
-    # Escape only the paths that contain a wildcard. In any other pattern, rsync takes backslashes literally.
-    return file_list(
-        [re.sub(rb"[*?[\\]", rb"\\\g<0>", path) if re.search(rb"[*?[]", path) else path for path in paths_and_parents]
-    )
+    return file_list([_escape_wildcards(path) for path in paths_and_parents])
+
+
+def _escape_wildcards(path: bytes) -> bytes:
+    # In a pattern without wildcards, rsync takes backslashes literally, so they must not be escaped.
+    if not re.search(rb"[*?[]", path):
+        return path
+    return re.sub(rb"[*?[\\]", rb"\\\g<0>", path)

@@ -1,8 +1,11 @@
-"""One pass of rsync over the folders of all applications. The working directory is the shared folder.
+"""Copy the folders of all applications from the other site with rsync. The working directory is the shared folder.
 
 A host reaches the shared folder through a network mount, and also has a local copy of it on its own disk. A full pass
 examines every file through the mounts of both sites. A quick pass compares the local copies instead, and sends only
 the differences through the mounts.
+
+A site is *declared lost* when an operator forces a failover to the other site. A *term* is a numbered period in which
+one site takes the writes.
 """
 
 import os
@@ -38,7 +41,7 @@ MIN_RETENTION_S = 86400
 # If the source is empty while this site has at least this many files, the source has probably lost them. With fewer
 # files, the application may simply have deleted them.
 MANY_FILES = 10
-# rsync's exit codes when a file was deleted while it ran, and when it has skipped deletions.
+# rsync's exit codes for a source file that vanished during the run, and for deletions that --max-delete prevented.
 VANISHED, DELETIONS_SKIPPED = 24, 25
 # The exit codes for errors that affect only some files, such as one that cannot be written or read.
 PARTIAL_FAILURE_CODES = (11, 23, DELETIONS_SKIPPED)
@@ -73,7 +76,7 @@ class MirrorSettings:
     - ``tls_options``: socat's options for the certificates.
     - ``local_copy``: a directory on this host's disk with the same files as ``root``.
     - ``first_ids``: maps the folder of each container's volume to the first of the container's user and group IDs.
-    - ``drain_s``: how long applications may go on writing to open files after the folder has been closed.
+    - ``drain_s``: how long applications may go on writing to open files after losing access to the folder.
     """
 
     site: str
@@ -138,7 +141,7 @@ class Transfer:
     allow_empty_source: bool
 
     def write(self, *options: str, tolerated: Collection[int] = ()) -> RsyncResult:
-        """Run rsync between the mounted folders. For ``tolerated`` and the exceptions, see `_run`."""
+        """Run rsync between the mounted folders. Raises RsyncError, unless the exit code is in ``tolerated``."""
         # Compare times to the nanosecond, because a file may change twice in one second and keep its size.
         arguments = (*self.backup_options, "--modify-window=-1", *options, self.source, self.target)
         return _run(self, arguments, tolerated)
@@ -172,16 +175,15 @@ def mirror_folders(
     _prune_replaced(on_tick)
     # After this site was declared lost, each attempt to copy saves the replaced files in a subfolder of its own, so
     # that it cannot overwrite those that an earlier attempt has saved.
-    backup_root = REPLACED_FOLDER / (
-        f"{LOST_PREFIX}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time())
-    )
+    subfolder = f"{LOST_PREFIX}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time())
+    backup_root = REPLACED_FOLDER / subfolder
     errors = list[HostError]()
     for name, owner in settings.owner_uids.items():
         command = (
             *rsync_as_owner(owner, settings.first_ids.get(name)),
             *("--links", "--perms", "--times", "--fsync", "--timeout=60"),
             # Skip files larger than this site's disk. They are sparse, and their holes would be sent as zeros.
-            # (--sparse would save only disk space, and writes each file in pieces too small for a shared folder.)
+            # (--sparse would still send the zeros, and its small writes are slow on a network mount.)
             f"--max-size={shutil.disk_usage('.').total}",
         )
         backup_folder = _make_backup_folder(backup_root / name, owner)
@@ -191,6 +193,7 @@ def mirror_folders(
             backup_options=("--backup", f"--backup-dir={settings.root}/{backup_folder}"),
             source=f"rsync://{source_host}/{name}/",
             target=f"{settings.root}/{name}/",
+            # The rsync server offers its local copy under the folder's name with a leading "+".
             local_source=f"rsync://{source_host}/+{name}/",
             local_target=f"{settings.local_copy}/{name}/",
             environment=os.environ | {"RSYNC_CONNECT_PROG": connect_command},
@@ -208,17 +211,20 @@ def mirror_folders(
 
 
 def rsync_as_owner(owner: int, first_id: int | None) -> tuple[str, ...]:
-    """Return the start of an rsync command that writes as ``owner``, and may keep the owners of a container's files.
+    """Return the start of an rsync command that writes as the user ``owner``.
 
-    rsync starts as root to read the TLS key. It must not write as root, which the application could redirect with a
-    symlink. For a volume, ``owner`` is root in a user namespace that has no other IDs than the container's.
+    rsync starts as root to read the TLS key. It must not write as root, because the application could redirect the
+    writes with a symlink.
+
+    ``first_id`` is given for a container's volume, whose files must keep their owners. It is the first of the
+    container's IDs. rsync then runs in a user namespace that has only those IDs, and in which ``owner`` is root.
     """
     if first_id is None:
         return ("rsync", f"--copy-as={owner}:{GROUP}")
     id_range = f"{first_id}:{first_id}:{IDS_PER_APP}"
     users = (f"--map-users=0:{owner}:1", f"--map-users={id_range}")
     groups = (f"--map-groups={GROUP}:{GROUP}:1", f"--map-groups={id_range}")
-    # The standby's containers have mounted `CONTENTS`, so it stays even if the other site has not created it yet.
+    # Never delete the subfolder `CONTENTS`, even if the other site lacks it: this site's containers have mounted it.
     options = (f"--copy-as=0:{GROUP}", "--owner", "--group", "--numeric-ids", f"--filter=protect /{CONTENTS}")
     return ("unshare", *users, *groups, "--keep-caps", "rsync", *options)
 
@@ -244,18 +250,21 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
-    # Nothing may be deleted if the source is empty. Most passes have nothing to delete, so the first run deletes
-    # nothing and needs no check. Any exit code other than 0 may mean that deletions were skipped.
-    first = transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)
-    if not first.exit_code:
-        return first.changes.updated if first.changes else None
+    # Before deleting files, we must check that the source is not empty. Most passes have nothing to delete, so rsync
+    # first runs with deletions disabled. Only a nonzero exit code, which may mean that deletions were skipped, leads
+    # to the check and to a second run.
+    first_run = transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)
+    if not first_run.exit_code:
+        return first_run.changes.updated if first_run.changes else None
     transfer.refuse_empty_source()
-    second = transfer.write(*FULL_PASS_OPTIONS)
-    return first.changes.updated | second.changes.updated if first.changes and second.changes else None
+    second_run = transfer.write(*FULL_PASS_OPTIONS)
+    if first_run.changes and second_run.changes:
+        return first_run.changes.updated | second_run.changes.updated
+    return None
 
 
 def _find_changes(transfer: Transfer) -> Changes | None:
-    """Compare the local copies of both sites; None if one cannot be used, or too much differs."""
+    """Return the differences between both sites' local copies; None if there are too many, or if rsync fails."""
     # Tolerate small differences in modification times. A file in a local copy has the time at which it was written to
     # that disk, which differs slightly from its time in the mounted folder.
     options = ("--dry-run", *FULL_PASS_OPTIONS, "--modify-window=1", "--omit-dir-times", "--omit-link-times")

@@ -1,4 +1,4 @@
-"""Collect the state of the mirror."""
+"""Collect the state of the mirror, the service that copies the other site's shared folder to this site."""
 
 import os
 from collections.abc import Sequence
@@ -11,11 +11,11 @@ def collect(units: Sequence[str], failure_file: str, lost_pattern: str) -> Data:
     """Return the states of ``units``, and two more values.
 
     - "failure": the text of ``failure_file``.
-    - "lost": the first folder that matches ``lost_pattern`` and has files, or "". The mirror sets files aside in such
-      folders after this site was declared lost.
+    - "lost": the first folder that matches ``lost_pattern`` and has files, or "". After a forced failover, the mirror
+      uses such folders to keep the files that the other site never received.
     """
     lost_folder = ""
-    # The shared folder's own probe reports a broken mount.
+    # Ignore a broken mount, which the shared folder's own probe reports.
     with suppress(OSError):
         lost_folder = next(filter(_has_files, read_mtimes(lost_pattern)), "")
     return read_host_state(units, texts={"failure": failure_file}) | {"lost": lost_folder}

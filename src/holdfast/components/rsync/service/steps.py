@@ -1,7 +1,8 @@
 """Decide what a site does next with its shared folder: wait, close it, copy the other site's, or open it.
 
-Applications can enter an open folder, but not a closed one. A folder is open at the site in charge, and closed at the
-standby site. A *term* is a numbered period in which one site is in charge. This module does no I/O.
+Applications can enter an open folder, but not a closed one. A folder is open at the *site in charge*, which takes the
+writes, and closed at the standby site. A *term* is a numbered period in which one site is in charge. ``Term.lost``
+means that the term began with a forced failover. This module does no I/O.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,7 +14,7 @@ from holdfast.model.site_state import Report, Term
 from holdfast.model.stored_keys import stored_keys
 
 Step = Enum("Step", "WAIT CLOSE COPY COPY_AND_OPEN OPEN")
-# A folder's version: the last term in which a site was declared lost, and a counter that restarts at 0 in that term.
+# A folder's version: the last term that began with a forced failover, and a counter that restarts at 0 in that term.
 Generation = tuple[int, int]
 
 
@@ -23,7 +24,7 @@ class FolderState:
     """The state of a site's shared folder, common to all hosts of the site.
 
     - ``term``: the term in which the folder was last opened or closed.
-    - ``is_following``: the last copy from the other site in that term was complete.
+    - ``is_following``: the last copy from the other site during ``term`` was complete.
     - ``copied_until``: when the last complete copy began (Unix time).
     - ``last_open_term``: the last term in which this site was in charge.
     - ``origin``: a random id that a newly created folder gets. A site that copies a folder adopts its origin.
@@ -43,8 +44,8 @@ class FolderState:
     def report(self) -> Report:
         """Return the report for the other hosts."""
         details = {"origin": self.origin, "generation": list(self.generation)}
-        # A new folder is open until its first step, even at the standby site. It takes no writes then, because the
-        # applications there do not serve.
+        # A new folder (term 0) is open even at the standby site. It is not reported as accepting writes, because the
+        # applications at that site do not run.
         return Report(
             self.term,
             accepts_writes=self.is_open and self.term > 0,
@@ -64,11 +65,11 @@ class FolderState:
         return origin_of(source) == self.origin or self.is_new()
 
     def is_new(self) -> bool:
-        """Return whether the folder has neither been in charge nor received a complete copy."""
+        """Return whether the folder has never been opened in any term, and has never received a complete copy."""
         return not (self.copied_until or self.last_open_term)
 
     def is_copied(self, remote_reports: Iterable[Report]) -> bool:
-        """Return whether the folder is in charge, and the other site has copied its current generation."""
+        """Return whether the folder is open, and the other site has copied its current generation."""
         followers = [report for report in remote_reports if report.is_following and origin_of(report) == self.origin]
         return self.is_open and bool(followers) and latest_generation(followers) == self.generation
 
@@ -91,8 +92,8 @@ def next_step(
 ) -> tuple[Step, tuple[str, ...]]:
     """Return the next step, and the hosts that it may copy from. ``remote_reports`` is keyed by host.
 
-    Copying also deletes files, so its source must be the newer side: a folder that was opened in this term, or one
-    that was closed in order to hand over.
+    Copying also deletes files, so the source must have the newer data. The standby site therefore copies only from a
+    folder that was opened in this term. A site that takes over copies only from a folder that has been closed.
     """
     is_in_charge = term.site == site
     if term.number < state.term:
@@ -103,9 +104,10 @@ def next_step(
         is_up_to_date = state.is_open and state.term == term.number
         return (Step.WAIT if is_up_to_date else Step.OPEN), ()
     current_reports = {host: report for host, report in remote_reports.items() if report.term == term.number}
-    sources = tuple(
-        host for host, report in current_reports.items() if (report.fenced if is_in_charge else report.accepts_writes)
-    )
+    if is_in_charge:
+        sources = tuple(host for host, report in current_reports.items() if report.fenced)
+    else:
+        sources = tuple(host for host, report in current_reports.items() if report.accepts_writes)
     if not sources:
         return Step.WAIT, ()
     if not is_in_charge:
