@@ -1,4 +1,4 @@
-"""holdfast-site: every host tracks which of two sites is in charge, and serves only if its own site is."""
+"""holdfast-site: every host tracks which of two sites is active, and serves clients only while its own site is."""
 
 from holdfast.components.sitekeeper.build import OPEN_GATE, STATE_DIRS, begin_term, build, declare, place
 from holdfast.components.sitekeeper.probes import probes

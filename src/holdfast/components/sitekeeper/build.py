@@ -1,7 +1,8 @@
 """Build the service that tells a host which of two sites is in charge.
 
-A *term* is a numbered period in which one site is in charge. The *gate* is a file that exists while the host's site
-is in charge. The gate is then called open. Applications run only while it is open.
+The site *in charge* takes the writes, and a *term* is a numbered period in which one site is in charge. The *gate* is
+a flag file that exists while the host's site is in charge. Applications run only while the gate is open, that is,
+while the file exists.
 """
 
 import json
@@ -16,13 +17,14 @@ from holdfast.model.templates import render
 
 NAME, CERTIFICATE_PURPOSE, PORT = "holdfast-site", "site", 8470
 UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
-COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
+PROGRAM, SETTINGS_FILE = f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json"
+COMMAND = (PROGRAM, SETTINGS_FILE)
 AS_SERVICE_USER = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
 # The folders with the term and with the gate. They are deleted when the cluster no longer has two sites. If a second
-# site is added later, terms start at 1 again, and the host's old, higher term would override them.
+# site is added later, terms start at 1 again, and an old, higher term on disk would override the new ones.
 STATE_DIRS = (f"/var/lib/{NAME}", f"/run/{NAME}")
-# The command that opens the gate. The service then leaves it open, unless the term names the other site. The command
-# does nothing on a host that has not finished joining, where the gate's folder and the service's user may be missing.
+# The command that opens the gate. The service then leaves it open, unless the other site is in charge. The command
+# does nothing on a host that is still being set up, where the gate's folder and the service's user may be missing.
 _RUN_IF_GATE_CLOSED = f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"'
 OPEN_GATE = ("sh", "-c", _RUN_IF_GATE_CLOSED, "sh", *AS_SERVICE_USER, "touch", IN_CHARGE)
 
@@ -50,18 +52,18 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{CERTIFICATE_PURPOSE}.crt")),
         File(f"{FOLDER}/host.crt", value_mark(f"{identity_name}.crt")),
         File(f"{FOLDER}/host.key", value_mark(f"{identity_name}.key"), group=NAME, mode=0o640, sensitive=True),
-        launcher_file(COMMAND[0], "sitekeeper"),
+        launcher_file(PROGRAM, "sitekeeper"),
         code_digest_file(UNIT, "sitekeeper"),
         File(GATE_PROGRAM, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
-        File(COMMAND[1], _settings(context), unit=UNIT, effect=Effect.RESTART),
+        File(SETTINGS_FILE, _render_settings(context), unit=UNIT, effect=Effect.RESTART),
         *running_unit(UNIT, unit),
     )
 
 
-def _settings(context: Context) -> str:
+def _render_settings(context: Context) -> str:
     spec = context.spec
     assert spec.other_site
-    # The stored keys of `SitekeeperSettings` in `service/__main__.py`.
+    # `SitekeeperSettings` in `service/__main__.py` explains the keys.
     settings = {
         "host": context.host.name,
         "site": context.host.site,
@@ -76,7 +78,7 @@ def _settings(context: Context) -> str:
 
 
 def replicated_layers(spec: Spec) -> dict[str, tuple[str, ...]]:
-    """Map each layer whose data is replicated between the sites to its hosts at the site that ``spec`` describes."""
+    """Return the layers that are replicated between the sites, each with its hosts at the site of ``spec``."""
     return {layer.name: layer.hosts for layer in (*spec.of_kind("database"), *spec.of_kind("files"))}
 
 

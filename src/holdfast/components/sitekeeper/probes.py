@@ -1,4 +1,4 @@
-"""The probe that reports what a host knows: which site is in charge, and how far the standby site is behind."""
+"""Probe which site a host considers active, and how far the standby site lags behind."""
 
 from functools import partial
 
@@ -10,7 +10,7 @@ from holdfast.model.site_state import VIEW_FILE
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probe that reads the host's clock and its view of both sites."""
+    """Return the probe that reads the host's clock, and the status file in which the host describes both sites."""
     spec = context.spec
     assert spec.other_site
     file_layers = [layer.name for layer in spec.of_kind("files")]

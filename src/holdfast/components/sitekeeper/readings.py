@@ -1,4 +1,4 @@
-"""Interpret the output of the site probe."""
+"""Interpret a host's status file about both sites: the site in charge, which takes writes, and the standby site."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -39,8 +39,8 @@ def read_site(
         if any(report.accepts_writes for report in view.reports(name, hosts).values())
     ]
     if view.term.lost and not is_active_site:
-        # When a site that was declared lost returns, its shared folders are still writable for a few seconds. That is
-        # not reported, because its applications do not run while the other site is in charge.
+        # When a site returns after a forced failover, its shared folders are still writable for a few seconds. That
+        # is not reported, because its applications do not run while the other site is in charge.
         writing_layers = [name for name in writing_layers if name not in file_layers]
     standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, file_layers))
     facts = {
@@ -49,7 +49,7 @@ def read_site(
         site_state.WRITING_FACT: ", ".join(writing_layers),
         site_state.NOT_WRITING_FACT: ", ".join(name for name in local_layers if name not in writing_layers),
         site_state.NOT_READY_FACT: standby_problems,
-        "standby ready": str(int(not standby_problems)),
+        "standby ready": "0" if standby_problems else "1",
         **dict(_lag_facts(view, standby_layers)),
         **dict(_transaction_facts(view, local_layers)),
     }
@@ -57,7 +57,7 @@ def read_site(
         reason = "serves nothing until a majority of the hosts at each site confirms that this site is in charge"
         remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER_SITE"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
-    # This is only a warning, because changes to the site in charge must remain possible without the standby.
+    # Problems at the standby site are only a warning, so that they do not block changes to the site in charge.
     warning = f"the standby site is not ready: {standby_problems}"
     warnings = {Code.STANDBY_SITE_NOT_READY: warning} if standby_problems else {}
     return Reading(State.OK, "active host" if is_active_site else "standby host", facts=facts, warnings=warnings)
@@ -79,7 +79,8 @@ def _transaction_facts(view: SiteView, local_layers: LayerHosts) -> Iterator[tup
 
 def _not_ready_reasons(view: SiteView, standby_layers: LayerHosts, file_layers: Sequence[str]) -> Iterator[str]:
     for layer, hosts in standby_layers.items():
-        reports, max_lag_s = view.reports(layer, hosts), MAX_FILES_LAG_S if layer in file_layers else MAX_LAG_S
+        reports = view.reports(layer, hosts)
+        max_lag_s = MAX_FILES_LAG_S if layer in file_layers else MAX_LAG_S
         for host in hosts:
             if host not in reports:
                 yield f"no report from {layer} on {host}"

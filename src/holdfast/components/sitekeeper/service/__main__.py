@@ -1,6 +1,7 @@
-"""Track which site is in charge, and let this host serve only if its own site is.
+"""Track which of two sites is in charge (takes writes), and let this host serve clients only while its own site is.
 
-A *term* is a numbered period in which one site is in charge. The *gate* is the flag file `IN_CHARGE`.
+A *term* is a numbered period in which one site is in charge. The *gate* is the flag file `IN_CHARGE`. Applications
+run only while the gate is open, that is, while the file exists.
 
 - site-tool SETTINGS runs the service.
 - site-tool SETTINGS TERM gives the service a new term, as JSON, on behalf of an operator.
@@ -81,7 +82,7 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
         set_flag(STANDBY, IN_CHARGE, term)
     if term != previous_term or not SAVED_TERM_FILE.exists():
         records.write(SAVED_TERM_FILE, term)
-    all_messages = {**messages, settings.host: Message(term, IN_CHARGE.exists(), {})}
+    all_messages = {**messages, settings.host: Message(term, in_charge=IN_CHARGE.exists(), reports={})}
     local_hosts, remote_hosts = list(settings.local_addresses), list(settings.remote_addresses)
     is_serving = may_serve(term, settings.site, local_hosts, remote_hosts, all_messages, operator_term)
     if is_serving:
@@ -92,13 +93,15 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
 
 def run(settings: SitekeeperSettings) -> None:
     """Call `reconcile` and write this host's `SiteView` to `VIEW_FILE`, until the unit is stopped."""
-    view = SiteView(0.0, read_term(SAVED_TERM_FILE) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
+    initial_term = read_term(SAVED_TERM_FILE) or Term(number=1, site=settings.sites[0])
+    view = SiteView(at=0.0, term=initial_term, in_charge=IN_CHARGE.exists(), hosts={})
     all_addresses = settings.local_addresses | settings.remote_addresses
     peer_addresses = {name: address for name, address in all_addresses.items() if name != settings.host}
-    gossip = Gossip(peer_addresses, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
+    gossip = Gossip(peer_addresses, settings.port, settings.tls, Message(view.term, view.in_charge, reports={}))
     for _ in polls(FOREVER, TICK_S):
         messages = gossip.latest_messages()
-        message = messages[settings.host] = reconcile(settings, view.term, messages)
+        message = reconcile(settings, view.term, messages)
+        messages[settings.host] = message
         gossip.broadcast(message)
         if messages != view.hosts or abs(time.time() - view.at) > REPEAT_S:
             view = SiteView(time.time(), message.term, message.in_charge, messages)

@@ -1,4 +1,7 @@
-"""Decide whether a host may serve. A *term* is a numbered period in which one site is in charge."""
+"""Decide whether a host may serve clients.
+
+Of two sites, only the one *in charge* serves. A *term* is a numbered period in which one site is in charge.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -32,4 +35,6 @@ def may_serve(
         return False
     if any(messages[host].in_charge for host in hosts_in_term.intersection(local_hosts)):
         return True
-    return has_majority(local_hosts) and (has_majority(remote_hosts) or (term.lost and operator_term == term))
+    # In a forced failover the other site cannot confirm the term, so the operator's command replaces its majority.
+    is_forced_by_operator = term.lost and operator_term == term
+    return has_majority(local_hosts) and (has_majority(remote_hosts) or is_forced_by_operator)

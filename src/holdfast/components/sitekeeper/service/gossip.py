@@ -1,4 +1,4 @@
-"""Every host streams its `Message` to all others at both sites, over connections that stay open."""
+"""Every host streams its status (a `Message`) to all other hosts of both sites, over connections that stay open."""
 
 import ssl
 import threading
@@ -39,13 +39,14 @@ class Gossip:
 
     def _send_messages(self, connection: ssl.SSLSocket) -> None:
         while True:
-            peers.send(connection, sent_message := self._own_message)
+            sent_message = self._own_message
+            peers.send(connection, sent_message)
             with self._changed:
                 if sent_message is self._own_message:
                     self._changed.wait(REPEAT_S)
 
     def _receive_messages(self, name: str, address: str) -> None:
-        # A host that is down may return at any time.
+        # Keep reconnecting, because a host that is down may return at any time.
         for _ in polls(FOREVER, REPEAT_S / 2):
             try:
                 context = peers.client_tls_context(self._tls_dir)
