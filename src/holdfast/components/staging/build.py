@@ -1,6 +1,7 @@
-"""The parts of a staging copy of an application. The original application is called production.
+"""Build the staging copy of an application. The original application is called *production*.
 
-The copy is built as an ordinary application. It has its own database server, which runs as its only worker.
+The copy is built as an ordinary application. It has its own database server, which is set up as the copy's only
+background worker.
 """
 
 import json
@@ -44,6 +45,7 @@ from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
 # The resource limits of the copy's units. They give production priority, also when memory runs out.
 LIMITS = ("CPUWeight=20", "IOWeight=20", "MemoryMax=1G", "OOMScoreAdjust=500")
+# The number of PHP worker processes.
 PHP_CHILDREN = 6
 
 
@@ -76,11 +78,13 @@ def find_obstacle(spec: Spec, production: Layer) -> str:
 def production_domains(spec: Spec, production: Layer) -> tuple[str, ...]:
     """Return the domains or addresses under which visitors reach production, the longest first."""
     domains = [domain for domain in AppOptions.of(production).domains if not is_wildcard(domain)]
-    edges = (spec.host(host).external_address for host in spec.hosts_of("edge"))
-    return tuple(sorted(domains or [spec.edge.visitor_host_header or next(edges)], key=len, reverse=True))
+    if domains:
+        return tuple(sorted(domains, key=len, reverse=True))
+    edge_addresses = (spec.host(host).external_address for host in spec.hosts_of("edge"))
+    return (spec.edge.visitor_host_header or next(edge_addresses),)
 
 
-def _domain(spec: Spec, production: Layer) -> str:
+def _staging_domain(spec: Spec, production: Layer) -> str:
     return spec.stagings[production.name].domain
 
 
@@ -93,21 +97,25 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
     names, production_options = StagingNames(production), AppOptions.of(production)
     layer = replace(production, name=names.layer, hosts=place(spec, production), owner=production.name)
     # The copy's domain replaces production's domains in the environment, except in mail addresses and longer names.
-    any_domain = "|".join(map(re.escape, production_domains(spec, production)))
+    domain_pattern = "|".join(map(re.escape, production_domains(spec, production)))
     environment = {
-        name: re.sub(rf"(?<![\w.@-])({any_domain})(?![\w.-])", _domain(spec, production), text)
+        name: re.sub(rf"(?<![\w.@-])({domain_pattern})(?![\w.-])", _staging_domain(spec, production), text)
         for name, text in production_options.environment.items()
         # The copy listens on a port of its own.
         if (name, text) != ("PORT", str(port_of(production)))
     }
     database_arguments = f"serve {names.folder}/database {names.database_port} {names.folder}/tls"
     database = Worker(command=f"{names.program_path('serve')} {names.program_path('database')} {database_arguments}")
+    document_root = production_options.php
+    if document_root:
+        document_root = posixpath.normpath(f"{working_dir(production)}/{document_root}")
+        environment["PHP_CHILDREN"] = str(PHP_CHILDREN)
     options = AppOptions.model_construct(
         command=f"{names.program_path('serve')} {production_options.command or program_path(layer, 'php')}",
-        php=production_options.php and posixpath.normpath(f"{working_dir(production)}/{production_options.php}"),
+        php=document_root,
         port=names.port,
-        environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if production_options.php else {}),
-        # The copy gets new values for these secrets. Otherwise an intruder in it could forge production's cookies.
+        environment=environment,
+        # These secrets get new values, so that an intruder in the copy cannot forge production's cookies.
         secrets=production_options.secrets,
         workers={"database": database} if _has_database(spec, production) else {},
         database=NO_DATABASE,
@@ -119,13 +127,15 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
 
 
 def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
-    """Declare that the copy is offered to the edge.
+    """Declare that the edge (the load balancer) may route visitors to the copy.
 
-    The copy declares a need for production's database only to get its `SqlTerms`. They include the program that
-    runs the copy's own database server. The firewall blocks the copy's access to production's database.
+    The copy declares a need for production's database only to get that database's description (`SqlTerms`), which
+    includes the program that runs the copy's own database server. The firewall blocks the copy's access to
+    production's database.
     """
-    names, declaration = StagingNames(production), declare_application(spec, staging_layer(spec, production), host)
-    terms = StagingTerms(_domain(spec, production), names.password_secret, production_domains(spec, production))
+    names, domain = StagingNames(production), _staging_domain(spec, production)
+    declaration = declare_application(spec, staging_layer(spec, production), host)
+    terms = StagingTerms(domain, names.password_secret, production_domains(spec, production))
     return replace(
         declaration,
         offers=(Offer(terms, names.port, unauthenticated=True),),
@@ -140,16 +150,18 @@ def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
 def _without_fixed_uid(user: User) -> User:
     """Return the user with ``uid=0``, which lets the system choose the UID.
 
-    Applications have fixed UIDs for the sake of shared folders. The copy shares no folder, and must not take a UID
-    that a later application needs.
+    An application has a fixed UID, so that its files in a shared folder have the same owner on every host. The copy
+    shares no folder, and must not take a UID that an application added later would need.
     """
     return replace(user, uid=0)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of the copy. Its units start at once, but wait until `holdfast staging create` loads data."""
-    production, names, app_context = context.layer, StagingNames(context.layer), _as_application(context)
-    properties, web_unit = _unit_properties(production, app_context.layer), app_unit(app_context.layer)
+    production, names = context.layer, StagingNames(context.layer)
+    app_context = _as_application(context)
+    properties = _unit_properties(production, app_context.layer)
+    web_unit = app_unit(app_context.layer)
     units = (web_unit, *workers_by_unit(app_context.layer, single=False))
     serve_script = _render(context, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT)
     environment = environment_file(app_context.layer)
@@ -163,7 +175,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(names.program_path("serve"), serve_script, mode=0o755),
         File(names.program_path("command"), command_script, mode=0o755),
         launcher_file(names.program_path("tool"), "staging tool"),
-        File(names.config_path("staging.json"), _settings(context, app_context.layer)),
+        File(names.config_path("staging.json"), _render_settings(context, app_context.layer)),
         *(systemd_drop_in(unit_name, drop_in) for unit_name in units),
         *_database_parts(app_context, names),
         *(_php_parts(context, web_unit) if AppOptions.of(production).php else ()),
@@ -172,7 +184,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _render(context: Context, template: str, **values: object) -> str:
     production = context.layer
-    values |= {"domain": _domain(context.spec, production), "current": working_dir(production)}
+    values |= {"domain": _staging_domain(context.spec, production), "current": working_dir(production)}
     return render(__package__, template, names=StagingNames(production), bin_dirs=DEPENDENCY_BIN_DIRS, **values)
 
 
@@ -186,7 +198,8 @@ def _as_application(context: Context) -> Context:
         # Keep production's account name, because the views and triggers in its dump name that account as their owner.
         need = replace(binding.need, account=database_account(context.layer))
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
-        # The copy has no router. All ports that a router would offer lead directly to the copy's database server.
+        # An application normally reaches its database through a local HAProxy with several ports. The copy has no
+        # such proxy, so each of those ports is set to the port of the copy's database server.
         route = Offer(LocalSqlTerms(replica_port=port, plain_ports=(port, port)), port)
         bindings.append(Binding(binding.client, binding.client, context.host, route, need))
     other_ports = tuple(other_port for other_port in context.egress.ports if other_port != port)
@@ -227,13 +240,14 @@ def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
         yield File(names.config_path(name), _render(context, f"{name}.j2"))
 
 
-def _settings(context: Context, copy_layer: Layer) -> str:
+def _render_settings(context: Context, copy_layer: Layer) -> str:
     production, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
     load_command = (names.program_path("database"), "load", f"{names.folder}/database", database_account(production))
     has_database = _has_database(context.spec, production)
     listen_addresses = [(context.host.address, names.port)]
     if has_database:
         listen_addresses.append(("127.0.0.1", names.database_port))
+    # `StagingSettings` in `service/tool.py` explains the keys.
     settings = {
         "user": names.user,
         "folder": names.folder,

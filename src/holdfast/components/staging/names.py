@@ -18,7 +18,7 @@ class StagingNames:
 
     @property
     def member(self) -> str:
-        """The copy's member name in the design."""
+        """The name under which plans and `holdfast status` show the copy."""
         return "staging" if self.production.name == self.production.kind else f"staging-{self.production.name}"
 
     @property
@@ -37,7 +37,10 @@ class StagingNames:
 
     @property
     def folder(self) -> str:
-        """The parent of the copy's code and database. Root owns it, so the copy cannot replace either by a link."""
+        """The parent folder of the copy's code and database.
+
+        Root owns it, so that the copy cannot replace those two subfolders with symlinks.
+        """
         return f"{ROOT}/{self.production.name}"
 
     @property
@@ -64,7 +67,7 @@ class StagingNames:
     def password_secret(self) -> str:
         """The name of the secret that holds the password for visitors of the copy.
 
-        The name contains a hyphen, so it cannot collide with the secret of an environment variable.
+        The copy's other secrets are named after environment variables. The hyphen prevents a collision with them.
         """
         return f"{self.secret_prefix}visitor-password"
 

@@ -1,4 +1,4 @@
-"""Report when the staging copy got its data. Its web pages are not checked: they are allowed to break."""
+"""Report when the staging copy got its data. Its web pages are not checked, because experiments may break them."""
 
 from holdfast.components.staging.names import StagingNames
 from holdfast.components.staging.readings import read_creation_time

@@ -9,7 +9,7 @@ from holdfast.model.component import Context
 from holdfast.model.spec import Layer
 from holdfast.model.task import Task
 
-# Deletes a copy's user and data. `holdfast apply` never deletes them.
+# This script deletes a copy's user and data, which `holdfast apply` leaves behind when the copy is removed.
 # Arguments: the folder of all copies, the user, and the user's folders.
 _PURGE = """set -e
 root=$1 user=$2
@@ -29,7 +29,9 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     ``dump`` is the command that prints the database dump, or () if there is no database.
     """
     description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
-    reason = ("the database comes from the backups; " if dump else "") + "the files of production are only read"
+    reason = "the files of production are only read"
+    if dump:
+        reason = f"the database comes from the backups; {reason}"
     argv = StagingNames(context.layer).tool_command("fill", *dump)
     return data_task(
         context.member, argv, description, reason, fact="made", requested_at=requested_at, low_priority=False
@@ -42,11 +44,13 @@ def halt_command(production: Layer) -> tuple[str, ...]:
     The command marks the copy as empty and restarts its unit, which then waits until the copy is filled again.
     """
     names = StagingNames(production)
-    return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.created_file, names.user)
+    script = '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }'
+    # The copy's unit has the same name as its user.
+    return ("sh", "-c", script, names.created_file, names.user)
 
 
 def purge_command(production: Layer) -> tuple[str, ...]:
-    """Return the command that removes a copy's user and data from a host, once the copy has left the design."""
+    """Return the command that removes a copy's user and data from a host, after the copy's units were removed."""
     names = StagingNames(production)
     folders = (names.folder, f"/var/lib/{names.user}", names.config_path(""))
     return ("bash", "-c", _PURGE, "purge", ROOT, names.user, *folders)
@@ -58,6 +62,6 @@ def update_command(production: Layer, plugins: tuple[str, ...]) -> tuple[str, ..
     Returns () if the application is not a PHP site.
     """
     document_root = AppOptions.of(production).php
-    return (
-        ("php", StagingNames(production).config_path("update.php"), document_root, *plugins) if document_root else ()
-    )
+    if not document_root:
+        return ()
+    return ("php", StagingNames(production).config_path("update.php"), document_root, *plugins)

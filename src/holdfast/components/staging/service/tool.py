@@ -35,11 +35,11 @@ from holdfast.model.stored_keys import stored_keys
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
 # `send` encodes this many bytes in each line of its output.
 LINE_BYTES = 3 * 2**16
-# Larger files are not hashed. They are never promoted, and a huge sparse file could be used to stall the hashing.
+# Larger files are neither hashed nor promoted. Otherwise a huge sparse file could stall the hashing.
 MAX_HASHED_BYTES = 2**28
 CERTIFICATE_ARGUMENTS = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj /CN=127.0.0.1"
 # tar's exit code 1 is accepted: it means only that a file changed while it was read.
-PACK_COMMAND = "{{ {} --create --hard-dereference --directory={} . || [ $? = 1 ]; }}"
+PACK_COMMAND = "{{ {tar} --create --hard-dereference --directory={source} . || [ $? = 1 ]; }}"
 
 
 @stored_keys(
@@ -82,6 +82,11 @@ class StagingSettings:
         return self.folder / "code"
 
     @property
+    def created_file(self) -> Path:
+        """The file that records when the copy got its data. The copy runs only while this file exists."""
+        return self.folder / "made"
+
+    @property
     def baseline_file(self) -> Path:
         """The file with the digests of the code as it was copied or last promoted."""
         return self.folder / "before.json"
@@ -105,11 +110,11 @@ def run_shell(settings: StagingSettings, script: str) -> str:
 
 def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
     """Copy a folder from production to the staging copy. Raises HostError."""
-    measure = as_user(settings.production_user, "du", "--summarize", "--bytes", f"{source}/")
-    du_fields = run_shell(settings, f"{measure} || true").split()
+    du_command = as_user(settings.production_user, "du", "--summarize", "--bytes", f"{source}/")
+    du_fields = run_shell(settings, f"{du_command} || true").split()
     if reason := disks.find_copy_obstacle(settings.folder, int(du_fields[0]) if du_fields else 0):
         raise HostError(reason)
-    pack = PACK_COMMAND.format(as_user(settings.production_user, "tar"), shlex.quote(str(source)))
+    pack = PACK_COMMAND.format(tar=as_user(settings.production_user, "tar"), source=shlex.quote(str(source)))
     unpack = as_user(settings.user, "tar", "--extract", "--no-overwrite-dir", f"--directory={target}")
     run_shell(settings, f"{as_user(settings.user, 'mkdir', '--parents', target)}; {pack} | {unpack}")
 
@@ -118,13 +123,15 @@ def copy_uploads(settings: StagingSettings) -> None:
     """Copy the uploads to where the application looks for them. Raises HostError."""
     for name, source in settings.upload_folders.items():
         print(f"copying {name}", flush=True)
-        in_code = settings.uploads_in_code and name != "."
+        is_whole_data_folder = name == "."
+        in_code = settings.uploads_in_code and not is_whole_data_folder
         target = (settings.code_dir if in_code else settings.state_dir) / name
-        if name != ".":
+        if not is_whole_data_folder:
             run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state_dir / name))
         copy_folder(settings, source, target)
         if in_code:
-            # In the copy's units, its own code is mounted at `settings.release`, so the link stays within the copy.
+            # Link from the data folder to the uploads. The link does not lead to production's files, because the
+            # copy's units mount the copy's code at `settings.release`.
             make_parent = as_user(settings.user, "mkdir", "--parents", (settings.state_dir / name).parent)
             make_link = as_user(settings.user, "ln", "-sfT", settings.release / name, settings.state_dir / name)
             run_shell(settings, f"{make_parent}; {make_link}")
@@ -146,7 +153,7 @@ def copy_database(settings: StagingSettings, dump_argv: Sequence[str]) -> None:
 def clear_copy(settings: StagingSettings) -> None:
     """Remove the copy's code, uploads and database."""
     user = pwd.getpwnam(settings.user)
-    files.remove(settings.folder / "made")
+    files.remove(settings.created_file)
     files.remove(settings.baseline_file)
     for folder in (settings.code_dir, settings.folder / "database", settings.state_dir):
         files.remove(folder)
@@ -178,7 +185,7 @@ def fill(settings: StagingSettings, settings_path: str, dump_argv: Sequence[str]
             copy_database(settings, dump_argv)
         files.flush(settings.folder, settings.state_dir)
         files.replace(settings.baseline_file, baseline, 0o600)
-        files.replace(settings.folder / "made", str(time.time()))
+        files.replace(settings.created_file, str(time.time()))
     except BaseException:
         with suppress(OSError):
             clear_copy(settings)
@@ -187,9 +194,8 @@ def fill(settings: StagingSettings, settings_path: str, dump_argv: Sequence[str]
         commands.systemctl("start", *settings.units, timeout_s=START_TIMEOUT_S)
     is_listening = partial(accepts_connections, timeout_s=2.0)
     if not holds_within(lambda: all(map(is_listening, settings.listen_addresses)), START_TIMEOUT_S):
-        journal = commands.run(
-            ("journalctl", "-o", "cat", "-n", "8", *(f"--unit={unit}" for unit in settings.units)), 60.0
-        )
+        unit_options = (f"--unit={unit}" for unit in settings.units)
+        journal = commands.run(("journalctl", "-o", "cat", "-n", "8", *unit_options), 60.0)
         raise HostError(f"the copy has its data, but does not start:\n{journal.stdout.strip()}")
     print("the copy runs")
 
@@ -234,15 +240,17 @@ def main(settings_path: str, subcommand: str, *dump_argv: str) -> None:
     if subcommand == "fill":
         fill(settings, settings_path, dump_argv)
     elif subcommand == "note":
-        new_baseline = {name: digest for name, digest in (baseline | json.load(sys.stdin)).items() if digest}
+        merged_digests = baseline | json.load(sys.stdin)
+        new_baseline = {name: digest for name, digest in merged_digests.items() if digest}
         records.write(settings.baseline_file, new_baseline, 0o600)
     else:
         commands.become_user(settings.user)
         if subcommand == "send":
             send(settings, json.load(sys.stdin))
         else:
-            digests, obstacle = dict(hash_code_files(settings)), disks.find_copy_obstacle(settings.folder)
-            print(json.dumps({"before": baseline, "now": digests, "why": obstacle}))
+            digests = dict(hash_code_files(settings))
+            disk_space_problem = disks.find_copy_obstacle(settings.folder)
+            print(json.dumps({"before": baseline, "now": digests, "why": disk_space_problem}))
 
 
 if __name__ == "__main__":
