@@ -1,4 +1,7 @@
-"""Build one small sender process per log server, so that a dead server never blocks the others."""
+"""Build the syslog-ng processes that send a host's logs.
+
+There is one sender process for each log server, so that a dead server does not delay the lines for the others.
+"""
 
 import re
 from collections.abc import Iterable
@@ -26,8 +29,8 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
     The sender need not start after the servers, because lines wait in the journal until a server accepts them.
     """
-    files = Need("log-file", scope="here", starts_first=False, optional=True, connects=False)
-    return Declaration(needs=(Need("log-store", starts_first=False), files))
+    log_files = Need("log-file", scope="here", starts_first=False, optional=True, connects=False)
+    return Declaration(needs=(Need("log-store", starts_first=False), log_files))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -49,7 +52,8 @@ def sender_unit(server: str) -> str:
 
 
 def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
-    server_name, terms, unit = server.host.name, server.offer.terms, sender_unit(server.host.name)
+    server_name, terms = server.host.name, server.offer.terms
+    unit = sender_unit(server_name)
     config = f"{FOLDER}/{server_name}.conf"
     text = render(
         __package__,
@@ -73,6 +77,6 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
 
 def _log_file_variables(terms: LogFileTerms) -> dict[str, str]:
     """Return the template variables for a log file. ``line`` is its line format in syslog-ng's syntax."""
-    # Each {field} becomes the macro ${LOG.field}, where LOG is the name of the log file.
+    # Each {field} in the format becomes the macro ${LOG.field}, where LOG is the name of the log file.
     line = re.sub(r"\{(\w+)\}", lambda match: f"${{{terms.name}.{match.group(1)}}}", terms.text)
     return {**asdict(terms), "line": line}

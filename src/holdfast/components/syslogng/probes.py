@@ -8,7 +8,8 @@ from holdfast.model.terms import LogStoreTerms
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probe that reads the statistics of every sender."""
+    """Return the probe that reads the statistics of each syslog-ng process. There is one for each log server."""
     servers = [binding.host.name for binding in context.bindings_of(LogStoreTerms)]
     queries = {f"to {name}": ("syslog-ng-ctl", "stats", f"--control=/run/{NAME}-{name}/control") for name in servers}
-    return (Probe("senders", host_state(outputs=queries), read_statistics, tuple(map(sender_unit, servers))),)
+    units = tuple(map(sender_unit, servers))
+    return (Probe("senders", host_state(outputs=queries), read_statistics, units),)
