@@ -3,7 +3,7 @@
 from holdfast.components.valkey.build import build, data_folders, declare, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.inspection import inspections
-from holdfast.components.valkey.probes import irreplaceable, probes, violations, watches
+from holdfast.components.valkey.probes import irreplaceable_reason, probes, violations, watches
 from holdfast.components.valkey.spec import ValkeyOptions, check, outage, weaknesses
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
@@ -23,7 +23,10 @@ component = Component(
     membership=Membership(data_folders=data_folders, replicated=True),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     leading=Leading(
-        roles=("primary",), switchover=switchover, violations=violations, irreplaceable_reason=irreplaceable
+        roles=("primary",),
+        switchover=switchover,
+        violations=violations,
+        irreplaceable_reason=irreplaceable_reason,
     ),
     diagnostics=Diagnostics(inspections=inspections),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),

@@ -29,8 +29,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the cache on data hosts, and declare the replication and sentinel connections between peers."""
-    # Small packets between members are sent twice, to survive packet loss. Clients use the server's port too, and
-    # duplicating their packets would halve the cache's speed. So on that port this applies only to Valkey's packets.
+    # With ``twice``, small packets are sent twice, to survive packet loss. Clients use the server's port too, and
+    # duplicating their packets would halve the cache's speed. So ``sender`` limits this to Valkey's own packets.
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
@@ -38,18 +38,24 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     return Declaration(offers, peers=peers)
 
 
-def _has_plain_clients(spec: Spec, layer: Layer) -> bool:
+def _has_clients_without_tls(spec: Spec, layer: Layer) -> bool:
     return bool(layer.owner) and ApplicationOptions.of(spec.layers[layer.owner]).lacks_tls(layer)
 
 
 def _cache_terms(spec: Spec, layer: Layer) -> CacheTerms:
     names = names_of(layer)
-    # The router's check deletes a nonexistent key. That changes nothing, but succeeds only on a primary that
-    # accepts writes. A replica refuses it, and so does a primary that has lost all its replicas. After a refusal,
-    # QUIT ends the connection at once, so that the check does not wait for its timeout.
+    # HAProxy finds the primary with these checks, each a request and its expected reply. The second one deletes a
+    # nonexistent key. That changes nothing, but succeeds only on a primary that accepts writes. A replica refuses it,
+    # and so does a primary that has lost all its replicas. After a refusal, QUIT ends the connection at once, so that
+    # the check does not wait for its timeout.
     checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
     return CacheTerms(
-        "rediss", "app", names.secret("app"), checks, _has_plain_clients(spec, layer), default_port=6379
+        scheme="rediss",
+        user="app",
+        secret=names.secret("app"),
+        checks=checks,
+        has_plain_clients=_has_clients_without_tls(spec, layer),
+        default_port=6379,
     )
 
 
@@ -72,8 +78,11 @@ def build(context: Context) -> tuple[Part, ...]:
 def _flush_parts(names: CacheNames) -> tuple[Part, ...]:
     """Return the units that empty the cache when its site becomes the standby."""
     unit, values = f"flush-{names.group}", {"standby": STANDBY, "command": names.program("flush")}
-    texts = {kind: render(__package__, f"flush.{kind}.j2", **values) for kind in ("service", "path")}
-    return (*(File(f"/etc/systemd/system/{unit}.{kind}", text) for kind, text in texts.items()), Unit(f"{unit}.path"))
+    return (
+        File(f"/etc/systemd/system/{unit}.service", render(__package__, "flush.service.j2", **values)),
+        File(f"/etc/systemd/system/{unit}.path", render(__package__, "flush.path.j2", **values)),
+        Unit(f"{unit}.path"),
+    )
 
 
 def switchover(context: Context, to_host: str) -> Task:
@@ -170,7 +179,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
         password={user: value_mark(names.secret(user)) for user in ACL_USERS},
         accepted=accepted_passwords,
         check_key=CHECK_KEY,
-        has_plain_clients=_has_plain_clients(context.spec, context.layer),
+        has_plain_clients=_has_clients_without_tls(context.spec, context.layer),
     )
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)
 
@@ -180,7 +189,7 @@ def _certificate_files(context: Context, folder: str, unit: str) -> tuple[Part, 
 
     The server and the sentinel each have their own copy, because a `File` can name only one unit to reload.
     """
-    return tls_files(folder, context.host.name, "", owner="root", group=USER, unit=unit, modes=(0o640, 0o640))
+    return tls_files(folder, context.host.name, purpose="", owner="root", group=USER, unit=unit, modes=(0o640, 0o640))
 
 
 def data_folders(context: Context) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Valkey's own faults, and the sentinel log lines that mark the steps of a failover."""
+"""The Valkey-specific faults that drills can inject, and the sentinel log lines that mark the steps of a failover."""
 
 from holdfast.components.injections import hang_unit, keep_down, on_each_host
 from holdfast.components.valkey.names import DEFAULT_NAMES, names_of
@@ -14,11 +14,11 @@ MILESTONES = (
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
-    """Return the faults of this engine."""
+    """Return the faults that can be injected into a cache. ``contexts`` has one entry for each of its hosts."""
     contexts_by_host = {context.host.name: context for context in contexts}
     sentinel_unit = names_of(contexts[0].layer).sentinel if contexts else ""
 
-    def majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
+    def stop_sentinel_majority(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         hosts = sentinel_hosts(contexts[0].spec, contexts[0].layer) if contexts else ()
         return tuple(keep_down(host, sentinel_unit) for host in hosts[: len(hosts) // 2 + 1])
 
@@ -29,7 +29,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="everyone",
             promise="the cache keeps serving; without a majority there is no failover, and status says so",
             diagnosis="more than half of the sentinels are down: the cache serves but cannot fail over",
-            injections=majority_down,
+            injections=stop_sentinel_majority,
             codes=("A10",),
         ),
         Fault(

@@ -1,4 +1,8 @@
-"""Inspect what holds up requests in the cache."""
+"""Find out whether the cache delays or refuses requests, for `holdfast diagnose`.
+
+Each possible cause is reported as a `Suspect`. Its `Strength` ranks the evidence: WEAK, SATURATED (a resource is
+exhausted) or DECISIVE (requests are being blocked or refused).
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -10,10 +14,13 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.inspection import Inspection, Observation, Stage, Strength, Suspect
 from holdfast.model.probes import Answer, Call
 
-# The server runs one command at a time. Its slow commands of the last half minute are added up.
+# The server runs one command at a time, so a slow command delays all clients. A command is reported if its slow calls
+# within the last SLOW_WINDOW_S add up to NOTABLE_S. From SATURATED_S on, the server counts as saturated.
 SLOW_WINDOW_S, NOTABLE_S, SATURATED_S = 30.0, 0.5, 5.0
+# The used fraction of the memory limit or of the connection limit at which that limit counts as reached.
 NEARLY_FULL = 0.95
-# READONLY is not among them: the routers find the primary by writing to every server.
+# The errors with which a server refuses commands, and their causes. READONLY is left out because it is normal:
+# HAProxy finds the primary by trying to write to every server.
 _REFUSALS = {
     "OOM": "its memory is full",
     "MISCONF": "it cannot write to its disk",
@@ -36,36 +43,44 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
 
 
 def read_server(answer: Answer, name: str, host_names: Mapping[str, str]) -> Observation:
-    """Interpret the answer of `service/inspection.py`. ``name`` is what sentences call the server."""
+    """Interpret the answer of `service/inspection.py`. ``name`` is the server's name in messages."""
     if refusal := answer.get("refusal"):
         if refusal.startswith("BUSY"):
             return Observation(suspects=(Suspect(Strength.DECISIVE, f"a script blocks {name}"),))
-        # A busy host times out too. If the server is really gone, its probe says so.
+        # A timeout is weak evidence, because the host may only be busy. The health probe reports a dead server.
         strength = Strength.WEAK if "timed out" in refusal else Strength.SATURATED
         return Observation(suspects=(Suspect(strength, f"{name} did not answer the inspection", (refusal,)),))
-    before, info = (dict(re.findall(r"(?m)^(\w+):(?:count=)?(\S*)", answer[key])) for key in ("before", "after"))
-    growth = {key: int(value) - int(before.get(key, 0)) for key, value in info.items() if _is_counter(key)}
-    memory = f"{int(info['used_memory']) >> 20} of {int(info['maxmemory']) >> 20} MB"
+    earlier_info, info = _parse_info(answer["before"]), _parse_info(answer["after"])
+    counter_increases = {key: int(info[key]) - int(earlier_info.get(key, 0)) for key in info if _is_counter(key)}
+    memory = f"{int(info['used_memory']) // 2**20} of {int(info['maxmemory']) // 2**20} MB"
     clients = f"{info['connected_clients']} of {info['maxclients']} connections"
-    suspects = [*_find_refusals(name, info, growth, memory), *_find_slow_commands(name, answer["slow"])]
+    suspects = [*_find_refusals(name, info, counter_increases, memory), *_find_slow_commands(name, answer["slow"])]
     if int(info["connected_clients"]) >= NEARLY_FULL * int(info["maxclients"]):
-        holders = tuple(
+        connections_by_host = tuple(
             f"{host_names.get(address, address)} holds {count}" for address, count in answer["clients"].items()
         )
-        suspects.append(Suspect(Strength.SATURATED, f"{name} has {clients} in use", holders))
-    if growth["evicted_keys"] > 0:
+        suspects.append(Suspect(Strength.SATURATED, f"{name} has {clients} in use", connections_by_host))
+    if counter_increases["evicted_keys"] > 0:
         suspects.append(Suspect(Strength.WEAK, f"{name} is full ({memory}) and evicts keys, which may be sessions"))
     figures = (memory, clients, f"{info['instantaneous_ops_per_sec']} commands/s")
     return Observation(figures if info["role"] == "master" else (), tuple(suspects))
+
+
+def _parse_info(text: str) -> dict[str, str]:
+    """Return the fields of INFO. The prefix "count=" of the error statistics is removed."""
+    return dict(re.findall(r"(?m)^(\w+):(?:count=)?(\S*)", text))
 
 
 def _is_counter(key: str) -> bool:
     return key == "evicted_keys" or key.removeprefix("errorstat_") in _REFUSALS
 
 
-def _find_refusals(name: str, info: Mapping[str, str], growth: Mapping[str, int], memory: str) -> Iterator[Suspect]:
-    errors = {error for error in _REFUSALS if growth.get(f"errorstat_{error}", 0) > 0}
-    # Writes may be too rare for the counters to move during the sample. A refused write frees its buffers again.
+def _find_refusals(
+    name: str, info: Mapping[str, str], counter_increases: Mapping[str, int], memory: str
+) -> Iterator[Suspect]:
+    errors = {error for error in _REFUSALS if counter_increases.get(f"errorstat_{error}", 0) > 0}
+    # Writes may be too rare to raise the error counters between the two samples, so check the server's state too.
+    # A full server can be slightly below its limit, because it frees the buffers of a refused write.
     is_full = 0 < NEARLY_FULL * int(info["maxmemory"]) <= int(info["used_memory"])
     if is_full and info["maxmemory_policy"] == "noeviction" and "errorstat_OOM" in info and info["role"] == "master":
         errors.add("OOM")

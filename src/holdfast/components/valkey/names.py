@@ -19,8 +19,8 @@ class CacheNames:
     - ``server``, ``sentinel``: the systemd units.
     - ``folder``: the folder of the configuration.
     - ``state``: the folder of the server's and the sentinel's data.
-    - ``settings_file``: the settings of Holdfast's programs. It contains the password of the ACL user "operator".
-      So it lies outside ``folder``, which Valkey's system user can write to.
+    - ``settings_file``: the settings of Holdfast's programs. It contains the password of the ACL user "operator",
+      so it is kept outside ``folder``, to which Valkey's system user has write access.
     - ``library``: the folder of the cache's scripts.
     - ``secret_prefix``: the prefix of the names of the cache's secrets.
     """
@@ -56,7 +56,7 @@ class CacheNames:
         return f"{self.library}/cache-{name}"
 
     def program(self, name: str) -> tuple[str, ...]:
-        """Return the command line that runs a shared program for this cache, without further arguments."""
+        """Return the command line that runs the program ``name`` of `service/` with this cache's settings."""
         return (TOOL, name, self.settings_file)
 
     def secret(self, user: str) -> str:
@@ -73,9 +73,11 @@ def names_of(layer: Layer) -> CacheNames:
 
 
 def _derive_names(name: str, port: int, sentinel_port: int) -> CacheNames:
-    """Return the names of the cache with a custom ``name``, or those of the default cache if that is ""."""
+    """Return the names of the cache with a custom ``name``, or of the default cache if ``name`` is empty."""
     # Instances of Debian's template units allow several servers on one host.
-    suffix, instance, subfolder = (f"-{name}", f"@{name}", f"/{name}") if name else ("", "", "")
+    instance = f"@{name}" if name else ""
+    suffix = f"-{name}" if name else ""
+    subfolder = f"/{name}" if name else ""
     return CacheNames(
         group=name or "cache",
         port=port,

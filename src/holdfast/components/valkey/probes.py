@@ -14,14 +14,15 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return a probe for this host's server and one for its sentinel, each only if the host runs it."""
     host_name, names = context.host.name, names_of(context.layer)
-    ask = partial(own_collector, __package__, settings_file=names.settings_file)
-    info = ask(port=names.port, query=("INFO", "replication", "persistence", "memory", "stats", "commandstats"))
-    quorum = ask(port=names.sentinel_port, query=("SENTINEL", "CKQUORUM", names.group))
-    server = Probe("server", info, read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
+    make_collector = partial(own_collector, __package__, settings_file=names.settings_file)
+    info_sections = ("replication", "persistence", "memory", "stats", "commandstats")
+    info_collector = make_collector(port=names.port, query=("INFO", *info_sections))
+    quorum_collector = make_collector(port=names.sentinel_port, query=("SENTINEL", "CKQUORUM", names.group))
+    server = Probe("server", info_collector, read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
     has_server = host_name in context.layer.hosts
-    # The member takes its role from the server, or from the sentinel on a host without a server.
+    # The server's probe reports the host's role. On a host without a server, the sentinel's probe must do that.
     reader = read_sentinel if has_server else read_sentinel_only
-    sentinel = Probe("sentinel", quorum, reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
+    sentinel = Probe("sentinel", quorum_collector, reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
     return (
         *((server,) if has_server else ()),
         *((sentinel,) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
@@ -29,11 +30,13 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
-    """Return the watch that reports whether this host's server is a primary that accepts writes."""
+    """Return the check, repeated throughout a drill, of whether this host's server is a writable primary."""
     if context.host.name not in context.layer.hosts:
         return ()
     names, activity = names_of(context.layer), "accepts the cache's writes"
-    return (Watch(f"{names.group} primary", activity, names.program("watch"), "?", read_accepts_writes),)
+    # The program answers every line of input, whatever its text.
+    watch = Watch(f"{names.group} primary", activity, names.program("watch"), question="?", read=read_accepts_writes)
+    return (watch,)
 
 
 def read_accepts_writes(answer: str) -> WatchSample | None:
@@ -49,7 +52,7 @@ def read_accepts_writes(answer: str) -> WatchSample | None:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Report several primaries that accept writes at once, because all but one will lose those writes."""
+    """Return a message if several primaries accept writes at once. All but one of them will lose those writes."""
     writable_hosts = [
         member.host
         for member, reading in sorted(readings.items())
@@ -58,7 +61,7 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     return (f"the caches of {' and '.join(writable_hosts)} accept writes at once",) if len(writable_hosts) > 1 else ()
 
 
-def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
+def irreplaceable_reason(other_readings: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced by an empty one, given the readings of all other members.
 
     Returns "" if another member is the primary and a majority of the sentinels remains.
@@ -68,7 +71,8 @@ def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     reachable_hosts = [
         member.host for member, reading in other_readings.items() if reading.state not in (State.DOWN, State.UNKNOWN)
     ]
-    majority = (len(other_readings) + 1) // 2 + 1
+    member_count = len(other_readings) + 1
+    majority = member_count // 2 + 1
     if len(reachable_hosts) >= majority:
         return ""
     return f"{majority} other sentinels must agree on the primary, but only {', '.join(reachable_hosts)} answers"

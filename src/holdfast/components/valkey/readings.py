@@ -7,10 +7,10 @@ from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, by_code
 
 PRIMARY, REPLICA, SENTINEL_ROLE = "primary", "replica", "sentinel"
-# Commands that programs use to queue jobs. Pages and sessions are stored with other commands.
+# If a cache has received one of these commands, it probably holds a job queue. Cached pages and sessions use others.
 _QUEUE_COMMANDS = ("lpush", "rpush", "xadd", "zadd")
 # A cache without eviction gets a warning when it uses this fraction of maxmemory.
-_NEARLY_FULL = 0.9
+_NEARLY_FULL_FRACTION = 0.9
 
 
 def read_server(output: Output) -> Reading:
@@ -30,11 +30,12 @@ def read_server(output: Output) -> Reading:
 def _read_progress(info: dict[str, str], done_field: str, total_field: str) -> Progress:
     """Return the progress of a load or sync. The total size of a diskless sync is unknown."""
     done_bytes, total_bytes = int(info.get(done_field, 0)), int(info.get(total_field, 0))
-    return Progress(done_bytes, total_bytes - done_bytes if total_bytes > done_bytes else None)
+    remaining_bytes = total_bytes - done_bytes if total_bytes > done_bytes else None
+    return Progress(done_bytes, remaining_bytes)
 
 
 def _read_primary(info: dict[str, str]) -> Reading:
-    # min_slaves_good_slaves appears only when writes depend on replicas.
+    # The number of connected replicas with little lag. INFO has this field only if writes require such a replica.
     good_replicas = info.get("min_slaves_good_slaves", "")
     facts = {"replicas": info.get("connected_slaves", "0"), "offset": info.get("master_repl_offset", "")}
     facts["accepts_writes"] = "no" if good_replicas == "0" else "yes"
@@ -61,7 +62,8 @@ def _eviction_warning(info: dict[str, str]) -> str:
 def _nearly_full_warning(info: dict[str, str]) -> str:
     """Return a warning if a cache without eviction will soon refuse writes, else ""."""
     limit_bytes, used_bytes = int(info.get("maxmemory", "0")), int(info.get("used_memory", "0"))
-    if info.get("maxmemory_policy") != "noeviction" or used_bytes < limit_bytes * _NEARLY_FULL or not limit_bytes:
+    is_nearly_full = limit_bytes != 0 and used_bytes >= limit_bytes * _NEARLY_FULL_FRACTION
+    if info.get("maxmemory_policy") != "noeviction" or not is_nearly_full:
         return ""
     return f"{used_bytes / limit_bytes:.0%} of `maxmemory` is in use and eviction is off: writes will fail at 100%"
 

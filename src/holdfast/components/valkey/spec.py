@@ -67,7 +67,8 @@ class ValkeyOptions(Options):
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse caches whose names lead to the same ports."""
+    """Return a problem for each other cache that would get the same ports. Ports are derived from a cache's name."""
+    # Compare only with names that sort earlier, so that each pair is reported once.
     other_caches = (
         cache for cache in spec.of_kind(layer.kind) if cache.name < layer.name and cache.engine == layer.engine
     )
@@ -86,8 +87,9 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that run a sentinel, sorted.
 
-    These are the layer's data hosts. Two data hosts get a third sentinel in another zone, because two sentinels
-    lose their majority when one fails. A single data host cannot fail over, so it gets none.
+    Each host with a cache server runs a sentinel. If there are only two such hosts, a third sentinel is added in
+    another zone, because two sentinels lose their majority when one fails. A cache with a single server cannot fail
+    over, so it has no sentinel.
     """
     if len(layer.hosts) <= 1:
         return ()
@@ -100,10 +102,10 @@ def quorum(spec: Spec, layer: Layer) -> int:
 
 
 def min_replicas(layer: Layer) -> int:
-    """Return how many replicas must follow for the primary to accept writes.
+    """Return how many replicas must be connected for the primary to accept writes.
 
-    Normally one replica must follow, so that an isolated primary stops accepting writes that would be lost. With two
-    data hosts, that rule would stop all writes whenever either host is lost, so no replica is required there.
+    Normally one replica is required, so that an isolated primary stops accepting writes that would be lost. With only
+    two servers, that rule would stop all writes whenever either one is lost, so no replica is required then.
     """
     return 1 if len(layer.hosts) >= 3 else 0
 
@@ -134,7 +136,8 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
         description = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
         yield Finding(description, ", ".join(sentinels), "add a third host to the cluster")
     elif majority_zone := spec.majority_zone(sentinels):
-        zone, host_list = majority_zone[0], ", ".join(majority_zone[1])
+        zone, zone_hosts = majority_zone
+        host_list = ", ".join(zone_hosts)
         description = "losing it leaves no majority of sentinels, and the cache does not fail over"
         yield Finding(f"{host_list} share zone {zone}: {description}", host_list, "spread the cache over three zones")
     if len(data_hosts) == 2:
@@ -149,7 +152,7 @@ def _cache_outage(seconds: float, description: str, lost_data: str = "") -> Outa
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage caused by a loss of members, given the sentinels' quorum rules."""
+    """Return the outage caused by the loss of some of the cache's hosts, given the sentinels' quorum rules."""
     spec, layer = context.spec, context.layer
     data_hosts = loss.surviving_hosts & set(layer.hosts)
     if not data_hosts:

@@ -131,6 +131,7 @@ class Cache:
             lines = self.ask(address, self.settings.sentinel_port, "probe", *command).splitlines()
         except HostError:
             return {}
+        # The reply alternates between field names and values.
         return dict(zip(lines[::2], lines[1::2], strict=False))
 
     def sentinel_leadership(self, address: str) -> Leadership | None:
@@ -143,9 +144,12 @@ class Cache:
         if not self.sentinel_file.exists():
             return None
         text, group = self.sentinel_file.read_text(errors="replace"), self.settings.group
-        primary = re.search(rf"^sentinel monitor {group} (\S+) ", text, re.MULTILINE)
-        epoch = re.search(rf"^sentinel config-epoch {group} (\d+)", text, re.MULTILINE)
-        return Leadership(int(epoch.group(1)) if epoch else 0, primary.group(1)) if primary else None
+        primary_match = re.search(rf"^sentinel monitor {group} (\S+) ", text, re.MULTILINE)
+        if not primary_match:
+            return None
+        epoch_match = re.search(rf"^sentinel config-epoch {group} (\d+)", text, re.MULTILINE)
+        epoch = int(epoch_match.group(1)) if epoch_match else 0
+        return Leadership(epoch, primary_match.group(1))
 
     def find_primary(self) -> tuple[Leadership, str]:
         """Return the primary with the highest known epoch, and a description of the evidence."""
@@ -154,7 +158,8 @@ class Cache:
         live_answers = query_all(self.sentinel_leadership, other_sentinels).values()
         known_leaderships = filter(None, (*live_answers, self.saved_leadership()))
         if candidates := [leadership for leadership in known_leaderships if leadership.primary in settings.servers]:
-            newest, sentinel_count = max(candidates), len(list(filter(None, live_answers)))
+            newest = max(candidates)
+            sentinel_count = sum(1 for answer in live_answers if answer)
             return newest, f"epoch {newest.epoch}, from {sentinel_count} other sentinels and this host's saved state"
         text = self.server_file.read_text(errors="replace") if self.server_file.exists() else ""
         replicaof_match = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
@@ -172,7 +177,7 @@ class Cache:
         return next((address for address, info in infos.items() if info.get("role") == "master"), "")
 
     def write_file(self, path: Path, text: str) -> None:
-        """Write a file atomically, accessible to the engine's user only."""
+        """Write a file atomically, accessible only to Valkey's system user."""
         files.replace(path, text, 0o600, pwd.getpwnam(USER).pw_uid, grp.getgrnam(USER).gr_gid)
 
 
@@ -186,5 +191,5 @@ def query_all(function: Callable[[str], ResultT], addresses: Sequence[str]) -> d
 
 
 def read_cache(path: str) -> Cache:
-    """Return the cache that a settings file describes."""
+    """Return a client for the cache that a settings file describes."""
     return Cache(records.parse(CacheSettings, Path(path).read_text()))

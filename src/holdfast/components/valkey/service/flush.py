@@ -1,4 +1,4 @@
-"""Empty the cache of a site that is no longer in charge: cache-tool flush SETTINGS"""
+"""Empty the cache of a site that has become the standby: cache-tool flush SETTINGS"""
 
 import sys
 
@@ -7,7 +7,8 @@ from .cache import Cache, read_cache
 
 def flush(cache: Cache) -> None:
     """Remove all keys: they would be out of date when this site takes over again. Raises HostError."""
-    cache.ask(cache.find_primary()[0].primary, cache.settings.port, "operator", "FLUSHALL", "ASYNC")
+    leadership, _reason = cache.find_primary()
+    cache.ask(leadership.primary, cache.settings.port, "operator", "FLUSHALL", "ASYNC")
 
 
 if __name__ == "__main__":

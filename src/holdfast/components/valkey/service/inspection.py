@@ -1,4 +1,4 @@
-"""Collect what this host's server is busy with."""
+"""Collect the statistics, slow commands and clients of this host's cache server, for `holdfast diagnose`."""
 
 import json
 import re
@@ -17,10 +17,14 @@ TIMEOUT_S, SAMPLE_INTERVAL_S = 3.5, 0.4
 
 
 def collect(settings_file: str) -> Data:
-    """Return INFO ``before`` and ``after`` a pause, the ``slow`` commands, and the ``clients`` by address.
+    """Query the server, and return a dictionary with these keys.
 
-    Each slow command is its age and its duration in seconds, and its name. Its arguments stay on this host. If the
-    server does not answer, the only key is ``refusal``.
+    - "before", "after": two samples of INFO, taken `SAMPLE_INTERVAL_S` apart.
+    - "slow": (age in seconds, duration in seconds, command name) for each entry of the slow log. The commands'
+      arguments are left out, because they may contain private data.
+    - "clients": the number of connections of each of the two addresses that have the most.
+
+    If the server does not answer, the only key is "refusal", with the error message.
     """
     settings = records.read(CacheSettings, Path(settings_file))
     ask = partial(Cache(settings).ask, settings.local_address, settings.port, "operator", timeout_s=TIMEOUT_S)
@@ -28,9 +32,13 @@ def collect(settings_file: str) -> Data:
         if (before := ask("INFO")).startswith("BUSY"):
             return {"refusal": before}
         time.sleep(SAMPLE_INTERVAL_S)
-        after, slow_log = ask("INFO"), json.loads(ask("SLOWLOG", "GET", "128", options=("--quoted-json",)))
+        after = ask("INFO")
+        slow_log = json.loads(ask("SLOWLOG", "GET", "128", options=("--quoted-json",)))
         clients = Counter(re.findall(r"(?m)^id=\d+ addr=(\S+):\d+ ", ask("CLIENT", "LIST")))
     except HostError as error:
         return {"refusal": str(error)}
-    slow = [(time.time() - at, duration_us / 1e6, argv[0].upper()) for _, at, duration_us, argv, *_ in slow_log]
-    return {"before": before, "after": after, "slow": slow, "clients": dict(clients.most_common(2))}
+    slow_commands = [
+        (time.time() - logged_at, duration_us / 1e6, argv[0].upper())
+        for _entry_id, logged_at, duration_us, argv, *_ in slow_log
+    ]
+    return {"before": before, "after": after, "slow": slow_commands, "clients": dict(clients.most_common(2))}

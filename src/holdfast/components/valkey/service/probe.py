@@ -10,7 +10,7 @@ def collect(settings_file: str, port: int, query: Sequence[str]) -> Data:
     """Return the result of valkey-cli. The password goes into its environment, to stay out of the process list."""
     if not (settings := read_json(settings_file)):
         return {"exit_code": 1, "stderr": "it has not been set up yet"}
-    tls = settings["tls"]
-    argv = ["valkey-cli", "-h", settings["own"], "-p", str(port), "--tls", "--cacert", f"{tls}/ca.crt"]
-    argv += ["--cert", f"{tls}/host.crt", "--key", f"{tls}/host.key", "--user", "probe", "--no-auth-warning"]
+    local_address, tls_dir = settings["own"], settings["tls"]
+    argv = ["valkey-cli", "-h", local_address, "-p", str(port), "--tls", "--cacert", f"{tls_dir}/ca.crt"]
+    argv += ["--cert", f"{tls_dir}/host.crt", "--key", f"{tls_dir}/host.key", "--user", "probe", "--no-auth-warning"]
     return run_command([*argv, *query], env=os.environ | {"REDISCLI_AUTH": settings["passwords"]["probe"]})

@@ -15,18 +15,18 @@ SAVED_STATE_LINE = re.compile(
     r"sentinel (myid|current-epoch|config-epoch|leader-epoch|known-replica|known-sentinel) "
 )
 
-# The sentinel's polling and reconnect intervals (ms). The engine cannot read them from a configuration file.
+# The sentinel's polling and reconnect intervals (ms). Valkey cannot read them from a configuration file.
 # - ping-period: the interval of liveness checks. A replica is promoted only if it replied within five such periods.
 #   Once the primary is gone, sentinels poll replicas once a second, so five periods must be well over a second.
-# - info-period: the interval of role checks, by which a sentinel sees a promotion. A lower value would slow a
-#   failover down. Once the primary is gone, the next check always comes one second after the previous one, so the
-#   more recent the previous check, the longer the wait.
+# - info-period: the interval of role checks, by which a sentinel notices a promotion. Do not lower it. Once the
+#   primary is gone, Valkey schedules the next check one second after the previous one. With a lower value, the
+#   previous check would be more recent, so the next one would come later and delay the failover.
 # - min-link-reconnect-period: the value is so large that the sentinel never replaces a silent connection. If the
 #   primary's machine pauses briefly, the kernel retransmits the pings on the old connection until they arrive. It
 #   would retry a new connection only after a second, and the primary would count as down by then (DOWN_AFTER_MS).
 TIMING_OPTIONS = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
 # The time (ms) without a reply after which the primary counts as down. This value is safe only with the
-# intervals above, so the configuration file has a longer one.
+# intervals above, so it is set together with them. Until then, a longer value from the configuration file applies.
 DOWN_AFTER_MS = "1150"
 
 
@@ -53,9 +53,13 @@ def start(cache: Cache) -> None:
 
 def is_still_member(settings: CacheSettings, line: str) -> bool:
     """Return False if a saved line names a server or sentinel that has left the cluster."""
+    # Such a line has the form "sentinel known-replica GROUP ADDRESS …", or the same with "known-sentinel".
     fields = line.split()
-    addresses = {"known-replica": settings.servers, "known-sentinel": settings.sentinels}.get(fields[1])
-    return addresses is None or fields[3] in addresses
+    if fields[1] == "known-replica":
+        return fields[3] in settings.servers
+    if fields[1] == "known-sentinel":
+        return fields[3] in settings.sentinels
+    return True
 
 
 def set_timing(cache: Cache) -> None:

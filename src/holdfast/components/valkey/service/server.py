@@ -4,8 +4,8 @@ start       before it starts: write its configuration file, which names the prim
 await-copy  if it started as an empty replica: wait until it has the data, then allow its promotion
 reload      make it reread its certificates and passwords
 
-Replicas copy their primary's data even if it is empty. So a server must not become the primary if it has no data,
-or if its disk was reverted to an older state.
+A replica discards its own data and copies its primary's, even if the primary is empty. So a server must not become
+the primary if it has no data, or if its disk was reverted to an older state.
 """
 
 import math
@@ -55,8 +55,16 @@ def start(cache: Cache) -> None:
     if primary != settings.local_address or settings.servers == [settings.local_address]:
         # Quarantine damaged data only on a replica, which can copy it again, or on a single server. A primary with
         # replicas must not start empty, because they would be emptied too.
-        # The empty argument means that there is no test program; see `quarantine_setting` in `model/damaged_data.py`.
-        arguments = (settings.server_unit, USER, settings.data_folder, DAMAGE_PATTERN, "", "appendonlydir")
+        # `quarantine_setting` in `model/damaged_data.py` explains the arguments.
+        no_test_program = ""
+        arguments = (
+            settings.server_unit,
+            USER,
+            settings.data_folder,
+            DAMAGE_PATTERN,
+            no_test_program,
+            "appendonlydir",
+        )
         commands.run((settings.quarantine_program, *arguments), DATA_STALL, stdout=None, stderr=None)
     lines = [f"include {settings.config_folder}/holdfast.conf", *read_saved_maxmemory(cache)]
     if primary != settings.local_address:
@@ -67,7 +75,8 @@ def start(cache: Cache) -> None:
             cache.write_file(cache.no_data_marker, "")
             lines.append("replica-priority 0")
     cache.write_file(cache.server_file, "\n".join(lines) + "\n")
-    print(f"starting as {'primary' if primary == settings.local_address else 'replica of ' + primary} ({reason})")
+    role = "primary" if primary == settings.local_address else f"replica of {primary}"
+    print(f"starting as {role} ({reason})")
 
 
 def read_saved_maxmemory(cache: Cache) -> list[str]:
@@ -115,19 +124,19 @@ def require_current_copy(cache: Cache) -> None:
     written_at = last_write_time(cache)
     # With only two servers, each must be able to start while the other is dead.
     needs_answer = len(cache.other_servers) > 1
-    ahead_by_s: list[float] = []
+    replicas_ahead_s: list[float] = []
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
         answers = [fields for fields in query_all(cache.info, cache.other_servers).values() if fields]
         if any(fields.get("role") == "master" for fields in answers):
             raise HostError("another server has been promoted meanwhile")
-        ahead_by_s = [_seconds_ahead(fields, written_at) for fields in answers]
-        if any(abs(difference_s) <= WRITE_TOLERANCE_S for difference_s in ahead_by_s):
+        replicas_ahead_s = [_seconds_ahead(fields, written_at) for fields in answers]
+        if any(abs(difference_s) <= WRITE_TOLERANCE_S for difference_s in replicas_ahead_s):
             return
         if len(answers) == len(cache.other_servers):
             break
-    if any(difference_s > 0 for difference_s in ahead_by_s):
+    if any(difference_s > 0 for difference_s in replicas_ahead_s):
         raise HostError("this server's data are older than a replica's: waiting for the sentinels to fail over")
-    if needs_answer and not ahead_by_s:
+    if needs_answer and not replicas_ahead_s:
         raise HostError(f"{', '.join(cache.other_servers)} may have newer data: start the cache there")
 
 
@@ -137,7 +146,8 @@ def _seconds_ahead(replica: Mapping[str, str], written_at: int) -> float:
     Returns 0 if the replica has been connected to a primary at any time since its start, because the time that it
     published at its start is then outdated. Otherwise returns minus infinity if the replica started empty.
     """
-    if replica.get("master_link_down_since_seconds") != "-1":
+    has_been_connected = replica.get("master_link_down_since_seconds") != "-1"
+    if has_been_connected:
         return 0
     zone = replica.get("availability_zone", "")
     if zone.startswith(WRITTEN_AT_PREFIX):
@@ -151,6 +161,7 @@ def await_copy(cache: Cache) -> None:
     for _ in polls(COPY_TIMEOUT_S, interval_s=0.3):
         fields = cache.info(address)
         is_current = fields.get("master_link_status") == "up" or fields.get("role") == "master"
+        # The copied data is on disk once the append-only file has been rewritten.
         if is_current and fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0":
             cache.ask(address, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
             files.remove(cache.no_data_marker)

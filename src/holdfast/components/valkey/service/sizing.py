@@ -1,7 +1,7 @@
 """Give all servers of a cache the memory that its smallest host can spare: cache-tool sizing SETTINGS
 
-A replica ignores its own limit and stores all of its primary's data, so no server may be sized on its own. This
-program runs after each start of a server, and so also after a host has joined or was resized.
+A replica ignores its own limit and stores all of its primary's data, so every server must have the same limit. This
+program runs after each start of a server, which includes the start after a host was added or resized.
 """
 
 import re
@@ -19,7 +19,7 @@ from .cache import Cache, CacheSettings, query_all, read_cache
 POLL_S, TIMEOUT_S = 5.0, 5.0
 # The memory that INFO reports ignores a container's limit. So each server publishes its host's memory in its process
 # title. That setting accepts any text, and applications cannot change it.
-TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
+TITLE_OPTION, TITLE_PREFIX = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
 
 
 def common_size_mb(settings: CacheSettings, totals_mb: Mapping[str, int]) -> int:
@@ -50,7 +50,7 @@ def published_total_mb(cache: Cache, address: str) -> int:
 def set_size(cache: Cache, address: str, size_mb: int) -> None:
     """Set a server's ``maxmemory``. Raises HostError."""
     run_config(cache, address, "SET", "maxmemory", f"{size_mb}mb")
-    # The next start reads the size from the rewritten file, even if another host is down then.
+    # Save the size in the configuration file, because it cannot be computed at a start while another host is down.
     run_config(cache, address, "REWRITE")
     print(f"maxmemory of {address} is {size_mb}mb")
 
@@ -60,7 +60,7 @@ def resize(cache: Cache) -> None:
     settings = cache.settings
     if not settings.memory_claims:
         return
-    run_config(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.read_total_mb()}")
+    run_config(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE_PREFIX}{memory.read_total_mb()}")
     for _ in polls(FOREVER, POLL_S):
         infos = query_all(cache.info, settings.servers)
         sizes_mb = {address: int(info["maxmemory"]) // MIB for address, info in infos.items() if "maxmemory" in info}

@@ -12,6 +12,9 @@ from .cache import Cache, query_all, read_cache
 POLL_S = 0.05
 # The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
 ANSWER_TIMEOUT_S = 10.0
+# The sentinels promote the replica with the lowest priority number.
+PREFERRED_PRIORITY, DEFAULT_PRIORITY = "1", "100"
+MAX_PAUSE_MS = "5000"
 
 
 def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
@@ -23,7 +26,7 @@ def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
 
 def prefer_replica(cache: Cache, target: str) -> None:
     """Make the sentinels choose ``target`` by giving it the lowest priority number. Raises HostError."""
-    command = ("CONFIG", "SET", "replica-priority", "1")
+    command = ("CONFIG", "SET", "replica-priority", PREFERRED_PRIORITY)
     cache.ask(target, cache.settings.port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
 
     def all_see_preference() -> bool:
@@ -33,7 +36,7 @@ def prefer_replica(cache: Cache, target: str) -> None:
 
 
 def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
-    """Return whether a sentinel has seen the new priority of ``target``. An unreachable one counts as True."""
+    """Return whether a sentinel has seen the new priority of ``target``; also True if the sentinel is unreachable."""
     command = ("SENTINEL", "REPLICAS", cache.settings.group)
     try:
         lines = cache.ask(sentinel, cache.settings.sentinel_port, "operator", *command).splitlines()
@@ -41,8 +44,9 @@ def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
         return True
     if target not in lines:
         return False
+    # The reply lists the replicas one after another, with field names and values on alternate lines.
     replica_lines = lines[lines.index(target) :]
-    return replica_lines[replica_lines.index("slave-priority") + 1] == "1"
+    return replica_lines[replica_lines.index("slave-priority") + 1] == PREFERRED_PRIORITY
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
@@ -64,7 +68,8 @@ def switch_over(cache: Cache, target: str = "") -> None:
         promote(cache, target)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
-        cache.ask(target, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=ANSWER_TIMEOUT_S)
+        reset_priority = ("CONFIG", "SET", "replica-priority", DEFAULT_PRIORITY)
+        cache.ask(target, port, "operator", *reset_priority, timeout_s=ANSWER_TIMEOUT_S)
 
     def sentinels_agree() -> bool:
         leaderships = query_all(cache.sentinel_leadership, cache.settings.sentinels).values()
@@ -84,7 +89,7 @@ def promote(cache: Cache, target: str) -> None:
     failure and promote again, which stalled writes for another 0.1 s.
     """
     own_address, port = cache.settings.local_address, cache.settings.port
-    cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", "5000", "WRITE")
+    cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", MAX_PAUSE_MS, "WRITE")
     offset = int(
         wait_until("the primary's offset", lambda: cache.info(own_address).get("master_repl_offset"), 1, POLL_S)
     )
@@ -102,7 +107,8 @@ def promote(cache: Cache, target: str) -> None:
 def ask_any_sentinel(cache: Cache, *command: str) -> str:
     """Send a command to each sentinel in turn until one accepts it. Raises the last HostError if none does."""
     last_error = HostError("there is no sentinel")
-    for address in sorted(cache.settings.sentinels, key=lambda address: address != cache.settings.local_address):
+    local_first = sorted(cache.settings.sentinels, key=lambda address: address != cache.settings.local_address)
+    for address in local_first:
         try:
             return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=2)
         except HostError as error:

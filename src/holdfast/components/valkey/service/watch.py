@@ -27,19 +27,20 @@ class ServerConnection:
         """Send a command and return the reply's first line. Raises OSError, or ValueError for an error reply."""
         self.tls_socket.sendall(f"{command}\r\n".encode())
         first_line = self.file.readline().decode().strip()
-        if first_line[:1] not in ("+", "$"):
+        # In Valkey's protocol, "+" starts a one-line reply, and "$" precedes the size of a longer one.
+        if not first_line.startswith(("+", "$")):
             raise ValueError(first_line or "the connection ended")
         return first_line
 
     def info(self) -> dict[str, str]:
         """Return INFO replication as a dictionary."""
         size_bytes = int(self.send_command("INFO replication")[1:])
-        text = self.file.read(size_bytes + 2).decode()
+        text = self.file.read(size_bytes + len(b"\r\n")).decode()
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
 
 def main(settings_file: str) -> None:
-    """Answer until standard input ends; the connection is reopened after a failure."""
+    """Print the server's role for each line of standard input. The connection is reopened after a failure."""
     settings = read_cache(settings_file).settings
     context, connection = client_tls_context(settings.tls_folder), None
     for _ in sys.stdin:
