@@ -40,7 +40,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
 
 
 def is_archived(spec: Spec) -> bool:
-    """Return whether the cluster has backups, in which case finished hours are archived as files."""
+    """Return whether the cluster has backups. The log lines of each past hour are then archived in a file."""
     return bool(spec.of_kind("backup"))
 
 
@@ -52,7 +52,7 @@ def build(context: Context) -> tuple[Part, ...]:
         User(NAME),
         Directory(FOLDER),
         Directory(f"{FOLDER}/tls"),
-        # The server rereads these every second.
+        # The server rereads its certificates every second, so a change needs no restart.
         File(f"{FOLDER}/tls/ca.crt", value_mark("pki/ca.crt")),
         File(f"{FOLDER}/tls/host.crt", value_mark(f"pki/host/{host.name}.crt")),
         File.private(f"{FOLDER}/tls/host.key", value_mark(f"pki/host/{host.name}.key"), NAME),
@@ -68,8 +68,8 @@ def build(context: Context) -> tuple[Part, ...]:
 def _compile_step(debian: Debian) -> Step:
     """Return the step that compiles the server.
 
-    Debian 14's source package no longer has the log server. `pinned_packages.txt` therefore lists the SHA-256 and the
-    path in Debian's archive of each package of Debian 13 that the build needs.
+    Debian 14's source package no longer has the log server, so the build uses packages of Debian 13 there.
+    `pinned_packages.txt` lists each of them, with its SHA-256 and its path in Debian's archive.
     """
     pinned_packages = read_table(__package__, "pinned_packages") if debian >= Debian.FORKY else ()
     pin_digest = sha256("\n".join(pinned_packages).encode()).hexdigest()
@@ -105,12 +105,12 @@ def _render_unit(context: Context) -> str:
 
 def _maintenance_parts(context: Context) -> Iterable[Part]:
     """Yield the parts of the timer that fetches missing lines from the other server and archives them."""
-    options, stores = LogsOptions.of(context.layer), context.bindings_of(LogStoreTerms)
+    options, log_servers = LogsOptions.of(context.layer), context.bindings_of(LogStoreTerms)
     quota_bytes = options.quota_gb * 10**9
     archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": quota_bytes}
     settings = {
         "own": f"{context.host.name}:{PORT}",
-        "others": [f"{store.host.name}:{PORT}" for store in stores if store.host != context.host],
+        "others": [f"{server.host.name}:{PORT}" for server in log_servers if server.host != context.host],
         "archive": archive if is_archived(context.spec) else None,
     }
     yield Package("python3")
@@ -131,9 +131,9 @@ def history(context: Context) -> History:
     The archive is copied as files. The live lines are *backfilled*: the old server sends those that the new one
     lacks. Copying them as files would duplicate lines, because hosts also send their journals to a new server.
     """
-    # The source of `service/upkeep.py` is passed as an argument, because a leaving host may have an older version
-    # installed. It imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0, from the
-    # working directory `LIBRARY`. flock waits for any backfill that a killed apply has left running.
+    # The source code of `service/upkeep.py` is passed as an argument, because the old server's host may have an older
+    # version installed. That code imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0,
+    # from the working directory `LIBRARY`. flock waits for any backfill left running by an interrupted apply.
     environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
     python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")

@@ -11,6 +11,8 @@ from holdfast.model.logs import LEVELS, LogLine, LogQuery, LogSearch
 from holdfast.model.probes import parse_json_object
 
 LEAST_SEVERE_LEVEL = len(LEVELS) - 1
+# The bounds of a time range whose start or end is not given.
+UNIX_EPOCH, FAR_FUTURE = datetime.fromtimestamp(0, UTC), datetime(2200, 1, 1, tzinfo=UTC)
 
 
 def log_search(context: Context) -> LogSearch:
@@ -30,8 +32,7 @@ def to_logsql(query: LogQuery) -> str:
 
 def _conditions(query: LogQuery) -> Iterator[str]:
     if query.since or query.until:
-        begin = _format_time(query.since or datetime.fromtimestamp(0, UTC))
-        yield f"_time:[{begin}, {_format_time(query.until or datetime(2200, 1, 1, tzinfo=UTC))}]"
+        yield f"_time:[{_format_time(query.since or UNIX_EPOCH)}, {_format_time(query.until or FAR_FUTURE)}]"
     for name, values in (("host", query.hosts), ("unit", query.units)):
         if values:
             # A filter such as {host=~"a|b"}.
@@ -42,7 +43,8 @@ def _conditions(query: LogQuery) -> Iterator[str]:
     for word in query.words:
         # Match the common capitalisations through the index. A case-insensitive search would read every line.
         spellings = list(dict.fromkeys((word, word.capitalize(), word.upper()))) if word.islower() else [word]
-        yield f"({' or '.join(json.dumps(spelling, ensure_ascii=False) for spelling in spellings)})"
+        alternatives = " or ".join(json.dumps(spelling, ensure_ascii=False) for spelling in spellings)
+        yield f"({alternatives})"
 
 
 def _format_time(moment: datetime) -> str:

@@ -44,7 +44,7 @@ class LogsOptions(Options):
         return self.quota_gb * 10**9 // LINE_BYTES // int(self.keep[:-1])
 
     def hosts_with_files(self, spec: Spec, hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the log servers, each of which has an archive of finished hours."""
+        """Return the log servers, whose archives of log lines are included in the backups."""
         return spec.choose_pair(hosts) if hosts else ()
 
 

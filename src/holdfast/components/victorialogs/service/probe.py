@@ -10,6 +10,8 @@ def collect(url: str, folder: str) -> Data:
 
     The login, USER:PASSWORD, is taken from the first quoted text in curl's configuration file in ``folder``.
     """
-    login = (read_text(f"{folder}/curl") or "").partition('"')[2].partition('"')[0]
+    curl_config = read_text(f"{folder}/curl") or ""
+    _, _, after_opening_quote = curl_config.partition('"')
+    login, _, _ = after_opening_quote.partition('"')
     headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
     return request_http(url, headers, ca_file=f"{folder}/tls/ca.crt")

@@ -1,7 +1,7 @@
-"""Fetch missing log lines from the other server, and archive each finished hour as a file for the backups.
+"""Fetch missing log lines from the other log server, and archive the lines of each past hour in a file for backups.
 
-A host sends its lines to each server in the order they were written, even after an outage. So a line is missing
-for good only if it is older than the newest line received from that host. Later lines are still on their way.
+A host sends its lines to each server in the order they were written, even after an outage. So a line needs to be
+fetched only if it is older than the newest line received from that host. The host will still send any later lines.
 
 victorialogs-upkeep FOLDER          fetch and archive; FOLDER has the settings, the password and the CA's certificate
 victorialogs-upkeep FOLDER SERVER   instead, copy this server's lines to SERVER (HOST:PORT)
@@ -39,7 +39,7 @@ SETTLED_S = 15.0
 # A `Source` may have no lines on this server yet. Its lines are then fetched only when they are this old,
 # because newer ones may still be on their way.
 NEW_SOURCE_DELAY_S = 86400.0
-# A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
+# A host tries to reach a server every ten seconds. So if no line has arrived for this long, it has nothing to send.
 STALLED_S = 30.0
 DAY_S, HOUR_S, MINUTE_S = 86400, 3600, 60
 TIMEOUT_S = 120.0
@@ -139,9 +139,9 @@ def copy_missing_lines(receiver: LogServerClient, sender: LogServerClient, end_t
             receiver.insert(sender.query_lines(hour_condition))
             copied_count += sum(sender_minutes.values())
             continue
-        for key in sorted(sender_minutes):
-            if receiver_minutes.get(key, 0) < sender_minutes[key]:
-                condition = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
+        for (minute_source, minute_s), sender_count in sorted(sender_minutes.items()):
+            if receiver_minutes.get((minute_source, minute_s), 0) < sender_count:
+                condition = span_condition(source, minute_s, min(minute_s + MINUTE_S, end_s))
                 lines = list(find_missing(receiver.query_lines(condition), sender.query_lines(condition)))
                 receiver.insert(lines)
                 copied_count += len(lines)
@@ -150,26 +150,32 @@ def copy_missing_lines(receiver: LogServerClient, sender: LogServerClient, end_t
 
 def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
     """Wait until the hosts have sent their journals to the new server. Then copy the lines that it still lacks."""
-    end_times, last_progress, changed_s = old_server.fetch_newest_times(), dict[Source, float](), 0.0
-    # The loop ends because the journals are finite.
+    end_times = old_server.fetch_newest_times()
+    last_progress, last_change_s = dict[Source, float](), 0.0
+    # The loop needs no timeout: it ends when the progress stops, and the progress cannot go beyond ``end_times``.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
         newest_times = new_server.fetch_newest_times()
         progress = {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
         if progress != last_progress:
-            last_progress, changed_s = progress, elapsed_s
-        if elapsed_s - changed_s >= (SETTLED_S if last_progress == end_times else STALLED_S):
+            last_progress, last_change_s = progress, elapsed_s
+        has_caught_up = last_progress == end_times
+        required_quiet_s = SETTLED_S if has_caught_up else STALLED_S
+        if elapsed_s - last_change_s >= required_quiet_s:
             break
     # End times are exclusive, so add a millisecond to include the last line.
     copy_missing_lines(new_server, old_server, {source: end_s + 0.001 for source, end_s in end_times.items()})
 
 
 def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
-    """Write each finished hour to a file with the line count in its name. Rewrite it if lines arrived late."""
+    """Archive the lines of the last two days, in one file per hour: DATE/HOUR.LINE_COUNT.jsonl.gz.
+
+    A file is written again if more lines of its hour have arrived since.
+    """
     end_s = now_s // HOUR_S * HOUR_S
-    hours: Counter[int] = Counter()
+    counts_by_hour: Counter[int] = Counter()
     for (_, begin_s), count in server.count_lines("_time:2d", HOUR_S).items():
-        hours[begin_s] += count
-    for begin_s, count in sorted(hours.items()):
+        counts_by_hour[begin_s] += count
+    for begin_s, count in sorted(counts_by_hour.items()):
         begin = datetime.fromtimestamp(begin_s, UTC)
         day = folder / f"{begin:%F}"
         path = day / f"{begin:%H}.{count}.jsonl.gz"
@@ -189,10 +195,10 @@ def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
 
 def prune(folder: Path, days: int, quota_bytes: int, now_s: float) -> None:
     """Remove archived hours older than ``days``, and then the oldest ones until the rest fit in ``quota_bytes``."""
-    oldest = f"{datetime.fromtimestamp(now_s - days * DAY_S, UTC):%F}"
+    oldest_kept_day = f"{datetime.fromtimestamp(now_s - days * DAY_S, UTC):%F}"
     for file in sorted(folder.glob("*/*.gz"), reverse=True):
         quota_bytes -= file.stat().st_size
-        if quota_bytes < 0 or file.parent.name < oldest:
+        if quota_bytes < 0 or file.parent.name < oldest_kept_day:
             file.unlink()
     for day in folder.iterdir():
         if not any(day.iterdir()):
