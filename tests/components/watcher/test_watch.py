@@ -318,5 +318,5 @@ def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:
 def test_after_a_sleep_another_member_of_the_dcs_is_asked_than_the_one_that_slept_too() -> None:
     store = Dcs(settings_of(), ssl.create_default_context())
     for _ in range(2):
-        store.leave_nearest()
+        store.avoid_local_member()
         assert store.endpoints == ["b", "c", "a"]

@@ -207,7 +207,7 @@ def test_a_leader_that_slept_while_another_was_elected_is_stopped_at_once(
     place: Place, monkeypatch: pytest.MonkeyPatch, leader: str, noted: bool, at_once: int
 ) -> None:
     stopped: list[str] = []
-    monkeypatch.setattr(SelfFencing, "_stop", lambda _self, why: stopped.append(why))
+    monkeypatch.setattr(SelfFencing, "_stop_database", lambda _self, why: stopped.append(why))
     place.leads()
     place.clock.now += 40.0
     if noted:
@@ -224,7 +224,7 @@ def test_a_leader_that_nobody_answers_stops_its_database_before_another_is_elect
     place: Place, monkeypatch: pytest.MonkeyPatch, hindrance: str
 ) -> None:
     stopped: list[str] = []
-    monkeypatch.setattr(SelfFencing, "_stop", lambda _self, why: stopped.append(why))
+    monkeypatch.setattr(SelfFencing, "_stop_database", lambda _self, why: stopped.append(why))
     place.leads()
     place.passes(NO_MAJORITY_S + 0.1)
     assert place.own.blocked_since
@@ -244,7 +244,7 @@ def test_a_mute_leader_stops_its_database_as_early_as_one_that_is_cut_off(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stopped: list[float] = []
-    monkeypatch.setattr(SelfFencing, "_stop", lambda _self, _why: stopped.append(place.clock.now))
+    monkeypatch.setattr(SelfFencing, "_stop_database", lambda _self, _why: stopped.append(place.clock.now))
     place.leads()
     while place.clock.now < NOW + 3:
         named = "a c" if place.clock.now <= NOW + LISTED_WITHIN_S else "c"

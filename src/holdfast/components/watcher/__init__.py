@@ -1,4 +1,4 @@
-"""holdfast-watch: fences and deposes a dead leader within seconds, instead of waiting for its lease to expire."""
+"""holdfast-watch: fails over from a dead database leader within seconds, without waiting for its lease to expire."""
 
 from holdfast.components.watcher.build import build, declare, lift_fence_command, place
 from holdfast.components.watcher.probes import probes

@@ -1,4 +1,8 @@
-"""Place the watcher on the database hosts, and build its settings and files."""
+"""Place the watcher on the database hosts, and build its settings and files.
+
+The watcher provides *early failover*: it replaces a dead leader without waiting for the leader's lease to expire in
+the dcs (the distributed configuration store, etcd).
+"""
 
 import json
 from collections.abc import Iterable
@@ -104,7 +108,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
-    """Return the command that lifts the fence on ``context.host``, if its target is ``host``.
+    """Return the command that makes ``context.host`` lift its fence against ``host``, if it has one.
 
     A fence is a set of nftables rules that cuts a replica off from an old leader (see `service/fencing.py`).
     The command works even if the watcher's files are gone.
@@ -129,15 +133,17 @@ def _config_file(names: WatcherNames, path: str, content: str) -> File:
 
 
 def watcher_settings(context: Context) -> dict[str, object]:
-    """Return the contents of the settings file: the stored keys of `WatcherSettings` in `service/settings.py`."""
+    """Return the contents of the settings file. `WatcherSettings` in `service/settings.py` explains the keys."""
     databases, names = context.bindings_of(FailoverTerms), names_of(context.layer)
-    local_urls, remote_urls = ([f"https://{endpoint}" for endpoint in group] for group in context.endpoints(DcsTerms))
+    local_endpoints, remote_endpoints = context.endpoints(DcsTerms)
+    local_urls = [f"https://{endpoint}" for endpoint in local_endpoints]
+    remote_urls = [f"https://{endpoint}" for endpoint in remote_endpoints]
     return {
         "name": context.host.name,
         "hosts": {binding.host.name: binding.host.address for binding in databases},
         "port": names.port,
-        # With asynchronous replication, the leader needs no replica to commit, so the replicas cannot stop it by
-        # fencing.
+        # Early failover needs synchronous replication. Otherwise an old leader could go on committing even after the
+        # replicas have cut themselves off from it.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
         "ours": f"/holdfast-watch/{context.spec.name}{names.suffix}/",
         "tls": {
@@ -164,9 +170,7 @@ def _is_first_watcher(context: Context) -> bool:
 
     The layer named "database" comes first, and the others follow in the order of their names.
     """
-    sort_keys = (
-        (layer.name != layer.kind, layer.name)
-        for layer in context.spec.of_kind(context.layer.kind)
-        if context.host.name in place(context.spec, layer)
-    )
-    return min(sort_keys)[1] == context.layer.name
+    spec = context.spec
+    watched_layers = (layer for layer in spec.of_kind(context.layer.kind) if context.host.name in place(spec, layer))
+    first_layer = min(watched_layers, key=lambda layer: (layer.name != layer.kind, layer.name))
+    return first_layer.name == context.layer.name

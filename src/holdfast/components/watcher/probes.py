@@ -1,4 +1,4 @@
-"""Probe the watcher's health, and any fence that its host holds."""
+"""Probe the health of the watcher (the fast failover service), and whether it is fencing an old database leader."""
 
 from holdfast.components.watcher.build import names_of
 from holdfast.components.watcher.readings import read_watch

@@ -6,7 +6,7 @@ from holdfast.model.probes import Answer, Reading, State
 
 # The watcher writes its status every 5 s.
 STALE_AFTER_S = 20.0
-# An election in the dcs is shorter than this, so a longer silence is reported as a problem.
+# The dcs (etcd) does not answer during its elections. They are shorter than this, so a longer silence is a problem.
 DCS_SILENT_S = 10.0
 # For this long after the watcher has killed a hung database, `holdfast status` mentions it.
 REPORT_KILL_FOR_S = 3600.0
@@ -24,8 +24,10 @@ def read_watch(answer: Answer) -> Reading:
     facts = _status_facts(status)
     if problem := _describe_problem(status, now):
         return Reading(State.DEGRADED, reason=problem, facts=facts)
-    reason = _describe_recent_kill(status, now) or ("" if status["acts"] else str(status["why"]))
-    return Reading(State.OK, reason=reason, facts=facts)
+    if recent_kill := _describe_recent_kill(status, now):
+        return Reading(State.OK, reason=recent_kill, facts=facts)
+    is_early_failover_enabled = status["acts"]
+    return Reading(State.OK, reason="" if is_early_failover_enabled else str(status["why"]), facts=facts)
 
 
 def _describe_problem(status: dict[str, Any], now: float) -> str:
@@ -51,7 +53,8 @@ def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
 
 
 def _describe_fence(fence: dict[str, Any], reason: str) -> str:
-    limit = "until that host is back as a replica" if fence["used"] else f"for at most {fence['limit_s']:.0f} s"
+    was_leader_deposed = fence["used"]
+    limit = "until that host is back as a replica" if was_leader_deposed else f"for at most {fence['limit_s']:.0f} s"
     return f"fences {fence['against']} since {fence['since']} ({fence['owner']}), {limit}: {reason}"
 
 

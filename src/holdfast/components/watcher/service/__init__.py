@@ -1,4 +1,4 @@
-"""The watcher service. It uses only the standard library and runs on servers, never while a design is made.
+"""The watcher service, which speeds up database failover. It runs on servers, so it uses only the standard library.
 
 In these modules, the *manager* is the program that supervises the database and holds its leader key, such as Patroni.
 """

@@ -1,4 +1,7 @@
-"""holdfast-watch SETTINGS [restore]: run the service. With ``restore``, only enforce a saved fence and exit."""
+"""holdfast-watch SETTINGS [restore]: run the service that speeds up database failover.
+
+With ``restore``, only load the saved fence (the firewall rules against an old leader), and exit.
+"""
 
 import os
 import signal
@@ -23,19 +26,19 @@ from .settings import WatcherSettings
 from .watcher import Watcher
 
 
-def main(settings_file: str, verb: str = "run") -> None:
+def main(settings_file: str, subcommand: str = "run") -> None:
     """Start the threads and run the main loop until SIGTERM."""
     settings = records.read(WatcherSettings, Path(settings_file))
-    contexts = {peer: create_tls_context(files) for peer, files in settings.tls.items()}
+    tls_contexts = {peer: create_tls_context(files) for peer, files in settings.tls.items()}
     heartbeats = Heartbeats(settings)
-    dcs = Dcs(settings, contexts["store"])
-    database = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
+    dcs = Dcs(settings, tls_contexts["store"])
+    database = LocalDatabase(settings, tls_contexts, lambda text: print(text, flush=True))
     self_fencing = SelfFencing(settings, heartbeats, database, database.log)
     watcher = Watcher(dcs, heartbeats, database, self_fencing)
     watcher.restore_fence()
     # Remove rules that an earlier process may have left.
     load_rules(removal_rules(SELF_FENCE_TABLE) + removal_rules(LOCAL_DCS_TABLE))
-    if verb == "restore":
+    if subcommand == "restore":
         return
 
     def on_sigterm(_signal_number: int, _frame: FrameType | None) -> None:
@@ -44,7 +47,7 @@ def main(settings_file: str, verb: str = "run") -> None:
 
     def on_sighup(_signal_number: int, _frame: FrameType | None) -> None:
         for peer, files in settings.tls.items():
-            reload_certificates(contexts[peer], files)
+            reload_certificates(tls_contexts[peer], files)
         print("certificates reloaded", flush=True)
 
     signal.signal(signal.SIGTERM, on_sigterm)
@@ -52,7 +55,7 @@ def main(settings_file: str, verb: str = "run") -> None:
     threading.excepthook = exit_on_thread_failure
     peers.run_in_background(exchange_heartbeats, heartbeats)
     peers.run_in_background(check_silent_peers, heartbeats)
-    peers.run_in_background(check_silent_databases, heartbeats, settings, contexts["database"])
+    peers.run_in_background(check_silent_databases, heartbeats, settings, tls_contexts["database"])
     peers.run_in_background(watch_changes, dcs, watcher.wake_event)
     for task in (watch_for_crashes, watch_greetings, watch_logins, keep_dcs_leader_away, keep_manager_local):
         peers.run_in_background(task, database)

@@ -1,4 +1,4 @@
-"""Wake the database's manager (Patroni) as soon as the database crashes, instead of waiting for its next loop."""
+"""Wake the database's manager (Patroni) as soon as the database crashes, instead of waiting for its next check."""
 
 import os
 import select
@@ -81,7 +81,7 @@ def _wait_for_exit(local: LocalDatabase, pidfd: int) -> ApiConnection | None:
         connection = connection or _connect_to_manager(local)
         if _exits_during_wait(pidfd, connection):
             return connection
-        if connection and not _stays_open(connection):
+        if connection and not _is_still_open(connection):
             connection.close()
             connection = None
             if _exits_during_wait(pidfd, None):
@@ -108,10 +108,11 @@ def _exits_during_wait(pidfd: int, connection: ApiConnection | None) -> bool:
     poll.register(pidfd, select.POLLIN)
     if connection:
         poll.register(connection.sock, select.POLLIN)
-    return pidfd in {fd for fd, _ in poll.poll(None if connection else 1000 * RECONNECT_S)}
+    timeout_ms = None if connection else 1000 * RECONNECT_S
+    return pidfd in {fd for fd, _ in poll.poll(timeout_ms)}
 
 
-def _stays_open(connection: ApiConnection) -> bool:
+def _is_still_open(connection: ApiConnection) -> bool:
     """Return whether an idle connection that has become readable is still usable.
 
     It is usable if only a message of the TLS layer has arrived, such as a session ticket.
@@ -130,8 +131,8 @@ def _stays_open(connection: ApiConnection) -> bool:
 def wait_until_reaped(pid: int, proc: Path = Path("/proc")) -> None:
     """Wait until a dead process has been reaped, for at most `REAP_TIMEOUT_S`.
 
-    Patroni mistakes a zombie for a running process (psutil's `is_running`). If woken that early, it queries the dead
-    database, retries, and loses a second.
+    Patroni mistakes a zombie for a running process (psutil's `is_running`). If Patroni is woken before the zombie is
+    reaped, it queries the dead database, retries, and loses a second.
     """
     holds_within(lambda: not (proc / str(pid)).exists(), REAP_TIMEOUT_S, REAP_POLL_S)
 

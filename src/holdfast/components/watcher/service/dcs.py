@@ -1,4 +1,4 @@
-"""The watcher's dcs client: snapshots of the relevant keys, transactions, and a stream of changes."""
+"""The watcher's client for the dcs (etcd): snapshots of the relevant keys, transactions, and a stream of changes."""
 
 import json
 import ssl
@@ -42,7 +42,7 @@ class Dcs(DcsGateway):
         dcs = settings.dcs
         super().__init__(dcs.endpoints, dcs.gateway, lambda: context, timeout_s=TIMEOUT_S, keep_alive=True)
         self.nearest_endpoint = self.endpoints[0]
-        # An idle connection may have been closed, so its member gets a second try.
+        # Allow one attempt per member and one extra, because the first may fail only on a stale idle connection.
         self.max_attempts = len(self.endpoints) + 1
         self.prefix, self.watcher_prefix = settings.database.prefix, settings.watcher_prefix
 
@@ -62,14 +62,14 @@ class Dcs(DcsGateway):
         lease = ""
         if txn.uses_lease:
             lease = str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.max_attempts)["ID"])
-        # Never retry at another member. If the first attempt has run, its writes would make the guards fail.
+        # Never retry. If the first attempt was applied, the retry would fail its guards and report a false result.
         response = self.post("/kv/txn", txn_request(txn, self.prefix, self.watcher_prefix, lease), attempts=1)
         return bool(response.get("succeeded"))
 
-    def leave_nearest(self) -> None:
-        """Switch away from the dcs member on this host, after the host was paused.
+    def avoid_local_member(self) -> None:
+        """Switch away from the dcs member on this host, after the host was frozen (as a virtual machine can be).
 
-        That member was paused too, and cannot answer until it has found the dcs leader again.
+        That member was frozen too, and cannot answer until it has found the dcs leader again.
         """
         if self.endpoints[0] == self.nearest_endpoint:
             self.switch_member()

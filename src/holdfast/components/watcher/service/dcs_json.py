@@ -1,4 +1,4 @@
-"""Convert between the types of `values.py` and the dcs gateway's JSON, and format metrics."""
+"""Convert between the types of `values.py` and the JSON of etcd's HTTP gateway, and format metrics."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -18,6 +18,7 @@ def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
     """
     ranges = [{"key": encode_base64(prefix + name)} for name in ("leader", "sync", "config")]
     ranges += [_prefix_range(f"{prefix}members/"), _prefix_range(watcher_prefix)]
+    # etcd runs the requests under "success" if all comparisons hold, which is always so without comparisons.
     return {"compare": [], "success": [{"request_range": key_range} for key_range in ranges]}
 
 
@@ -36,6 +37,7 @@ def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
 
 def parse_snapshot(txn_response: Json, watcher_prefix: str) -> Snapshot:
     """Parse the response to `snapshot_request`. Raises KeyError or ValueError if it is malformed."""
+    # Each range is a list of key-value pairs. For a single key, that list has one pair or is empty.
     ranges = (response["response_range"].get("kvs", []) for response in txn_response["responses"])
     leader, sync, config, members, watcher_pairs = ranges
     pairs_by_name = {decode_base64(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
@@ -57,9 +59,14 @@ def _parse_object(pair: Json) -> Json:
 
 def _parse_sync(pair: Json) -> SyncKey:
     value = _parse_object(pair)
-    voters = tuple(sorted(name.strip() for name in (value.get("sync_standby") or "").split(",") if name.strip()))
-    text = decode_base64(pair["value"])
-    return SyncKey(value.get("leader") or "", voters, int(value.get("quorum") or 0), int(pair["mod_revision"]), text)
+    standby_names = (value.get("sync_standby") or "").split(",")
+    return SyncKey(
+        leader=value.get("leader") or "",
+        voters=tuple(sorted(name.strip() for name in standby_names if name.strip())),
+        quorum=int(value.get("quorum") or 0),
+        revision=int(pair["mod_revision"]),
+        text=decode_base64(pair["value"]),
+    )
 
 
 def _parse_member(pair: Json) -> MemberKey:
@@ -113,6 +120,7 @@ def format_metrics(metrics: Iterable[tuple[str, str, float]]) -> str:
     """Format (name, help, value) tuples in Prometheus' text format. A name that ends in _total is a counter."""
     text = ""
     for name, help_text, value in metrics:
-        metric, kind = f"holdfast_watch_{name}", "counter" if name.endswith("_total") else "gauge"
+        metric = f"holdfast_watch_{name}"
+        kind = "counter" if name.endswith("_total") else "gauge"
         text += f"# HELP {metric} {help_text}\n# TYPE {metric} {kind}\n{metric} {value:g}\n"
     return text

@@ -1,7 +1,7 @@
 """The fence, which cuts this host's replica off from an old leader.
 
-A fence consists of kernel rules and of a state file that survives a reboot. Raising it also stops the replication
-from the old leader.
+A fence consists of nftables rules and of a state file that survives a reboot. When a fence is raised (put in force),
+the replication from the old leader is stopped too.
 
 The fence cuts the connections that this host opens to two ports of the old leader:
 
@@ -43,8 +43,8 @@ class SavedFence(NamedTuple):
 def load_fence() -> tuple[Fence, float] | None:
     """Return the saved fence and the Unix time at which it was raised, or None.
 
-    An unreadable file counts as no fence. That is safe: if this host has promised the fence in the dcs, the watcher
-    raises it again.
+    An unreadable file counts as no fence. That is safe, because other hosts rely on a fence only after this host has
+    recorded it in the dcs (etcd), and the watcher raises a recorded fence again.
     """
     saved_fence = records.read_or(SavedFence, FENCE_FILE, None)
     if saved_fence is None:
@@ -100,8 +100,8 @@ def load_rules(text: str) -> None:
 def stop_receivers(keyword: str) -> bool:
     """Stop the WAL receivers, identified by ``keyword`` in their title. Return whether they have exited.
 
-    A receiver writes all received data to the WAL before it exits. The engine starts a new one, which the fence
-    blocks.
+    A receiver writes all received data to the WAL before it exits. The database then starts a new receiver, which the
+    fence blocks.
     """
     pids = find_processes(keyword)
     for pid in pids:

@@ -28,15 +28,15 @@ from .values import DatabaseRole
 # HUNG_S is more than twice that.) A second greeting, on a new connection, then confirms the hang if
 # it gets no answer within GREETING_RETRY_S.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
-# A greeting waits in slices of this length, and counts the slices instead of reading the clock. So a pause of the
-# whole machine counts as only one slice, however long it lasts.
+# The wait for a reply is divided into slices of this length, and is measured by counting them instead of by the
+# clock. So if the whole machine freezes, that counts as only one slice, however long it lasts.
 SLICE_S = 0.25
 # A login that is slow or refused is not a failure. Only one that times out is.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
 # The host itself is slow if running `true` at low priority, or a tiny disk write, takes longer than this.
 SLOW_CPU_S, SLOW_DISK_S = 0.5, 1.0
-# If the last dcs snapshot is older than this, the database is not killed, because no replica could take over without
-# the dcs.
+# If the database's role was last read from the dcs (etcd) longer ago than this, the dcs is presumably down. The
+# database is then not killed, because no replica could take over.
 ROLE_MAX_AGE_S = 6.0
 # If the database hangs again within this time of being killed, another kill would not help.
 MIN_KILL_INTERVAL_S = 300.0
@@ -77,7 +77,7 @@ def read_last_kill() -> Kill | None:
 def seconds_since_last_kill() -> float:
     """Return the seconds since the last kill, including kills by an earlier process of this service."""
     previous_kill = read_last_kill()
-    # A clock that was set back must not prevent kills forever.
+    # Use abs(), so that a clock that was set back does not prevent all further kills.
     return abs(time.time() - previous_kill.killed_at) if previous_kill else MIN_KILL_INTERVAL_S
 
 
@@ -126,18 +126,19 @@ def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
 
 def watch_logins(local: LocalDatabase) -> None:
     """Test logins while this host leads, and kill the database if they hang. Runs forever in its own thread."""
-    failures = known_pid = 0
+    failure_count = known_pid = 0
     while True:
-        time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
+        time.sleep(LOGIN_RETRY_S if failure_count else LOGIN_EVERY_S)
         pid = local.pid
         # The count of failures starts over if the database was restarted in the meantime.
-        was_restarted = failures > 0 and pid != known_pid
+        was_restarted = failure_count > 0 and pid != known_pid
         should_check = local.role.is_leader and pid and not was_restarted
-        failures = failures + 1 if should_check and not completes_login(local) else 0
+        has_timed_out = should_check and not completes_login(local)
+        failure_count = failure_count + 1 if has_timed_out else 0
         known_pid = pid
-        if failures == 0:
+        if failure_count == 0:
             record_success(local, "login")
-        elif failures >= MAX_LOGIN_FAILURES and local.pid == pid:
+        elif failure_count >= MAX_LOGIN_FAILURES and local.pid == pid:
             symptom = f"has served none of {MAX_LOGIN_FAILURES} logins within {LOGIN_TIMEOUT_S:g} s each"
             kill_database(local, pid, "login", symptom)
 
@@ -192,7 +193,7 @@ def _record_kill(reason: str) -> None:
 def describe_slow_host() -> str:
     """Describe what is slow on this host, or return "". On a slow host, a timeout does not prove a hang."""
     started_at = time.monotonic()
-    # This service has a raised priority, so nice puts the test program below the database.
+    # This service has a raised priority. nice lowers the test program's priority to below that of the database.
     commands.run(("nice", "-n", "15", "true"), COMMAND_TIMEOUT_S)
     if time.monotonic() - started_at > SLOW_CPU_S:
         return "this host's CPU is overloaded"

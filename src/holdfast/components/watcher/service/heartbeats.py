@@ -1,4 +1,7 @@
-"""Track which peers are alive: heartbeat datagrams, and two further checks of a peer that has gone silent."""
+"""Track which peers are alive: heartbeat datagrams, and two further checks of a peer that has gone silent.
+
+A host counts as *paused* while this service gets no CPU time, for example because its virtual machine is frozen.
+"""
 
 import http.client
 import selectors
@@ -15,7 +18,7 @@ from .settings import WatcherSettings
 # A host sends ten datagrams a second. Even with 30 % packet loss, the chance of losing ten in a row is 1 in 170,000.
 HEARTBEAT_S = 0.1
 # After SUSPECT_S of silence, a peer is checked over TCP. After DOUBT_S, a silent leader is *doubted*, that is, its
-# silence is reported in the dcs. After GONE_S, it may be fenced (see `protocol.py`).
+# silence is reported in the dcs (etcd). After GONE_S, it may be fenced (see `protocol.py`).
 # GONE_S is chosen so that a pause of 0.8 s (a stalled disk, a snapshot) causes no fencing. Peers see such a pause as
 # a silence of 1.05 to 1.15 s, which includes the gaps between heartbeats before and after the pause.
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
@@ -34,14 +37,13 @@ class Heartbeats:
 
     - ``alive_at``: for each peer, the time of its last sign of life.
     - ``received_at``: for each peer, the time of its last datagram, regardless of its content.
-    - ``reached_at``: for each peer, the last time at which it was known to receive this host's messages too.
+    - ``reached_at``: for each peer, the last time at which messages were known to pass in both directions.
     - ``is_isolated``: this host has blocked its database's clients (see `self_fencing.py`), and asks its peers to
       treat it as dead.
     - ``pause_count``: how often this host was paused.
     - ``resumed_at``: the end of this host's last pause that was long enough for its peers to doubt it.
     - ``fenced_peer``: the peer that this host has fenced; "" for none.
-    - ``peer_trouble``: an event that is set while a peer is silent or no majority is reached. Other threads wait on
-      it.
+    - ``peer_trouble``: an event that is set while a peer is silent or no majority is reached. Threads wait for it.
     """
 
     def __init__(self, settings: WatcherSettings) -> None:
@@ -69,8 +71,9 @@ class Heartbeats:
     def reaches_majority(self, within_s: float) -> bool:
         """Return whether a majority of hosts, including this one, was reached both ways within ``within_s``."""
         now = time.monotonic()
-        reached_count = 1 + sum(now - seen_at < within_s for seen_at in self.reached_at.values())
-        return reached_count > (len(self.peers) + 1) // 2
+        reached_peers = [name for name, seen_at in self.reached_at.items() if now - seen_at < within_s]
+        host_count = len(self.peers) + 1
+        return len(reached_peers) + 1 > host_count // 2
 
     def reached_since(self, moment: float) -> bool:
         """Return whether any peer was reached both ways after ``moment``."""
@@ -124,20 +127,21 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
         listener.listen(16)
         selector.register(udp_socket, selectors.EVENT_READ)
         selector.register(listener, selectors.EVENT_READ)
-        next_beat = previous_loop = time.monotonic()
+        next_beat_at = previous_loop_at = time.monotonic()
         while True:
-            events = selector.select(max(0.0, next_beat - time.monotonic()))
+            events = selector.select(max(0.0, next_beat_at - time.monotonic()))
             now = time.monotonic()
-            if is_late := now - previous_loop > HEARTBEAT_S + PAUSE_THRESHOLD_S:
-                heartbeats.discount_pause(now - previous_loop)
+            is_late = now - previous_loop_at > HEARTBEAT_S + PAUSE_THRESHOLD_S
+            if is_late:
+                heartbeats.discount_pause(now - previous_loop_at)
             for key, _ in events:
                 if key.fileobj is udp_socket:
                     _receive(udp_socket, names_by_address, heartbeats, is_late)
                 else:
                     _answer_check(listener, heartbeats.is_isolated)
-            previous_loop = heartbeats.last_loop_at = now
-            if now >= next_beat:
-                next_beat = now + HEARTBEAT_S
+            previous_loop_at = heartbeats.last_loop_at = now
+            if now >= next_beat_at:
+                next_beat_at = now + HEARTBEAT_S
                 _send(udp_socket, heartbeats)
                 is_healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent_peers(SUSPECT_S)
                 if is_healthy:

@@ -1,4 +1,4 @@
-"""The shared state of this host's database, and a client for its manager's API."""
+"""The shared state of this host's database, and a client for the API of its manager (Patroni)."""
 
 import http.client
 import ssl
@@ -19,6 +19,7 @@ API_TIMEOUT_S = 2.0
 class LocalDatabase:
     """The state of this host's database, shared between threads.
 
+    - ``contexts``: the TLS contexts for the dcs (key "store") and for the manager's API (key "database").
     - ``pid``: the database's main process; 0 while none is known to run.
     - ``failing_checks``: for each check that fails, the Unix time of its first failure, and a message that says why
       the database has not been killed.

@@ -1,4 +1,4 @@
-"""Two tasks that concern this host's dcs member. Both shorten a failover.
+"""Two tasks that concern this host's member of the dcs (the etcd cluster). Both shorten a database failover.
 
 `keep_dcs_leader_away` moves the dcs leader away from the host of the database's leader.
 
@@ -41,9 +41,10 @@ REFUSED_S = 2
 HEALTH_TIMEOUT_S = 0.5
 # The pause after a redirection that did not bring the manager back to the local member.
 BACKOFF_S = 30.0
-# How often to check whether this host has both the dcs leader and the database leader, and the pause after moving the
-# dcs leader. The dcs leader is moved only after several consecutive checks, to let a failover settle first.
-LEADER_CHECK_EVERY_S, PAUSE_AFTER_MOVE_S = 4.0, 60.0
+# How often to check whether this host has both the dcs leader and the database leader. The dcs leader is moved only
+# after several consecutive checks, to let a failover settle first.
+LEADER_CHECK_EVERY_S = 4.0
+PAUSE_AFTER_MOVE_S = 60.0
 
 
 def keep_manager_local(local: LocalDatabase) -> None:
@@ -75,7 +76,7 @@ def _database_uid(local: LocalDatabase) -> int:
 
 
 def _has_leader(local: LocalDatabase) -> bool:
-    """Return whether a recent snapshot shows a leader. The manager must not be redirected during an election."""
+    """Return whether the database recently had a leader. The manager must not be redirected during an election."""
     role = local.role
     return bool(role.leader) and time.monotonic() - role.observed_at <= ROLE_MAX_AGE_S
 
@@ -92,7 +93,8 @@ def parse_recent_destinations(sockets: str, uid: int) -> frozenset[tuple[str, in
         fields = line.split()
         last_sent_ms = next((field.removeprefix("lastsnd:") for field in fields if field.startswith("lastsnd:")), "0")
         if f"uid:{uid}" in fields and int(last_sent_ms) < RECENT_MS:
-            address, _, port = fields[3].rpartition(":")
+            peer_endpoint = fields[3]
+            address, _, port = peer_endpoint.rpartition(":")
             destinations.add((address, int(port)))
     return frozenset(destinations)
 
@@ -100,7 +102,7 @@ def parse_recent_destinations(sockets: str, uid: int) -> frozenset[tuple[str, in
 def _is_member_healthy(local: LocalDatabase, local_endpoint: str) -> bool:
     key = encode_base64(f"{local.settings.database.prefix}leader")
     try:
-        # Reads need a quorum by default.
+        # By default a read needs a quorum, so its success proves that the member reaches the others.
         return bool(ask_dcs(local, local_endpoint, "/kv/range", {"key": key}, HEALTH_TIMEOUT_S).get("kvs"))
     except (*PEER_ERRORS, AttributeError):
         return False
@@ -141,7 +143,7 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
     consecutive_count = 0
     while dcs.local_endpoint:
         time.sleep(LEADER_CHECK_EVERY_S)
-        # The main loop already reports dcs failures, and the next attempt follows soon.
+        # Ignore errors: the main loop already reports dcs failures, and the next attempt follows soon.
         with suppress(*REQUEST_ERRORS):
             leader_id = read_id_if_leader(send_request, dcs.local_endpoint) if local.role.is_leader else ""
             consecutive_count = consecutive_count + 1 if leader_id else 0

@@ -1,13 +1,14 @@
-"""Early failover by peer fencing: a host's next step, as a pure function of its observations.
+"""Decide a host's next step in an early failover, which replaces a dead database leader before its lease expires.
 
 This module does no input or output. The service and the model checker (test_watch_model.py) run the same
 functions. docs/explanation/early-failover.md explains why the protocol is safe. In short:
 
-- A host that no longer hears the leader records a *doubt* in the dcs. A leader that is alive writes an *answer*.
+- A host that no longer hears the leader records a *doubt* in the dcs (etcd). A live leader writes an *answer*.
 - A *voter* is a synchronous replica. If a majority of the hosts doubts the leader and it does not answer, each voter
-  first cuts its own database off from the leader's host (*fence*), and then records a *promise* in the dcs.
+  first cuts its own database off from the leader's host (*fence*), and then records in the dcs a *promise* to
+  keep that fence.
 - Patroni keeps two keys in the dcs: the *leader key* names the leader, and the *sync key* names the voters.
-- The leader is deposed only when so many voters have promised that the others are too few to acknowledge a commit.
+- The leader is *deposed* (removed) only when the voters without a promise are too few to acknowledge a commit.
 - Deposing is one transaction. It deletes the leader key, and keeps in the sync key only the voters that promised.
   It is guarded by the revisions of the leader key, of the sync key and of those promises.
 - A fence is lifted only after its promise was retracted. A promise that helped to depose a leader is retracted only
@@ -47,7 +48,7 @@ def decide(this_host: HostIdentity, snapshot: Snapshot, fence: Fence | None, obs
             return _retract_or_unfence(this_host, Fence(target, revision), promise, f"{target} has left the database")
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
         reason = f"this host has promised to fence {target}, but has no fence"
-        return Decision("fence", reason, None, target, revision)
+        return Decision("fence", reason, target=target, leader_revision=revision)
     if snapshot.leader is None:
         return Decision("rest", "there is no leader: the database runs its own election")
     if snapshot.leader.name == this_host.name:
@@ -71,8 +72,8 @@ def _decide_as_leader(this_host: HostIdentity, snapshot: Snapshot, observations:
     if answer.revision > max(doubt.revision for doubt in doubts.values()):
         return Decision("rest", "this host leads and has answered all doubts")
     txn = Txn(
-        (Compare("db:leader", leader.revision),),
-        ((f"our:{ANSWERS}{this_host.name}", _encode_watcher_key(this_host.name, leader.revision)),),
+        guards=(Compare("db:leader", leader.revision),),
+        puts=((f"our:{ANSWERS}{this_host.name}", _encode_watcher_key(this_host.name, leader.revision)),),
     )
     return Decision(
         "answer", f"{_join_names(doubts)} cannot reach this host, but it is alive and reaches the dcs", txn
@@ -95,8 +96,8 @@ def _is_leader_unable_to_commit(this_host: HostIdentity, snapshot: Snapshot, dou
     sync = snapshot.sync
     if sync is None or _reason_to_await_lease(this_host, snapshot):
         return False
-    doubting_voters = sum(name in doubts for name in sync.voters)
-    return doubting_voters >= fences_needed(sync) and len(doubts) > len(this_host.hosts) // 2
+    doubting_voters = [name for name in sync.voters if name in doubts]
+    return len(doubting_voters) >= fences_needed(sync) and len(doubts) > len(this_host.hosts) // 2
 
 
 # The other hosts, while they hold no fence
@@ -116,8 +117,8 @@ def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations
         return Decision("rest", reason)
     if not has_doubted:
         txn = Txn(
-            (Compare("db:leader", leader.revision),),
-            ((f"our:{DOUBTS}{this_host.name}", _encode_watcher_key(leader.name, leader.revision)),),
+            guards=(Compare("db:leader", leader.revision),),
+            puts=((f"our:{DOUBTS}{this_host.name}", _encode_watcher_key(leader.name, leader.revision)),),
             uses_lease=True,
         )
         return Decision("doubt", f"{leader.name}, which leads, gives no sign of life here", txn)
@@ -128,7 +129,7 @@ def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations
             f"{_join_names(_current_doubts(this_host, snapshot))} agree that {leader.name} is gone: "
             "fencing it before it is deposed"
         )
-        return Decision("fence", reason, None, leader.name, leader.revision)
+        return Decision("fence", reason, target=leader.name, leader_revision=leader.revision)
     return _depose(snapshot)
 
 
@@ -207,15 +208,15 @@ def _decide_before_deposing(
         return _depose(snapshot)
     if not observations.is_fence_verified:
         reason = f"the fence against {fence.target} is not verified yet"
-        return Decision("fence", reason, None, fence.target, fence.leader_revision)
+        return Decision("fence", reason, target=fence.target, leader_revision=fence.leader_revision)
     key = f"our:{PROMISES}{this_host.name}"
     promise_json = _encode_watcher_key(fence.target, fence.leader_revision)
-    txn = Txn((leader_guard, Compare(key, promise.revision)), ((key, promise_json),))
+    txn = Txn(guards=(leader_guard, Compare(key, promise.revision)), puts=((key, promise_json),))
     return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
 
 def _depose(snapshot: Snapshot) -> Decision:
-    """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
+    """Decide to depose the leader if the voters without a promise are too few to acknowledge a commit."""
     leader, sync = snapshot.leader, snapshot.sync
     assert leader is not None
     assert sync is not None
@@ -239,11 +240,14 @@ def _depose(snapshot: Snapshot) -> Decision:
     reason = (
         f"{_join_names(promises)} have fenced {leader.name}, which can no longer acknowledge commits: deposing it"
     )
-    return Decision("depose", reason, Txn(guards, puts, ("db:leader",)), leader.name, leader.revision)
+    return Decision("depose", reason, Txn(guards, puts, deletes=("db:leader",)), leader.name, leader.revision)
 
 
 def fences_needed(sync: SyncKey) -> int:
-    """Return how many voters must have fenced: the others are then too few to acknowledge a commit."""
+    """Return how many voters must fence the leader, so that the others are too few to acknowledge a commit.
+
+    A commit waits for all voters except ``sync.quorum`` of them.
+    """
     return sync.quorum + 1
 
 
@@ -294,21 +298,24 @@ def _retract_or_unfence(
     Retracting rewrites the promise key, which also makes any in-flight request to write a promise fail.
     """
     # ``fence.promise_revision`` is the revision that the key had when this host sent its request to write a promise.
-    # If the key still has that revision, the request may yet succeed. With any other revision it cannot, even with
-    # a lower one, which occurs after the dcs has lost its data.
+    # The request may still succeed only while the key has exactly that revision. (The key's revision can also be
+    # lower, after the dcs has lost its data.)
     if promise.leader_name or promise.revision == fence.promise_revision:
         key = f"our:{PROMISES}{this_host.name}"
-        txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_watcher_key("", 0)),))
+        empty_promise = _encode_watcher_key(leader_name="", leader_revision=0)
+        txn = Txn(guards=(*guards, Compare(key, promise.revision)), puts=((key, empty_promise),))
         return Decision("retract", f"{reason}: retracting the promise", txn)
-    return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.leader_revision)
+    reason = f"{reason}: lifting the fence"
+    return Decision("unfence", reason, target=fence.target, leader_revision=fence.leader_revision)
 
 
 def _delete_key(key: str, revision: int) -> Txn:
     """Return the transaction that deletes a key, provided that it still has this revision."""
-    return Txn((Compare(key, revision),), deletes=(key,))
+    return Txn(guards=(Compare(key, revision),), deletes=(key,))
 
 
 def _encode_watcher_key(leader_name: str, leader_revision: int) -> str:
+    """Return the JSON value of a doubt, answer or promise that refers to this leader."""
     return json.dumps({"about": leader_name, "under": leader_revision}, separators=(",", ":"))
 
 
@@ -317,12 +324,11 @@ def determine_role(this_host: HostIdentity, snapshot: Snapshot, observed_at: flo
     leader, sync = snapshot.leader, snapshot.sync
     is_leader = leader is not None and leader.name == this_host.name
     voters = _voters(snapshot)
-    # A commit waits for all voters except ``quorum`` of them. So with a quorum of 0, every voter is needed for
-    # commits.
+    # A commit waits for all voters except ``sync.quorum`` of them. So if that number is 0, every voter is needed.
     has_spare_voters = sync is not None and sync.quorum > 0
     is_dispensable = bool(voters) if is_leader else (this_host.name not in voters or has_spare_voters)
     return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, snapshot.is_paused, observed_at)
 
 
-def _join_names(records: dict[str, WatcherKey]) -> str:
-    return " and ".join(records) or "nobody"
+def _join_names(keys_by_host: dict[str, WatcherKey]) -> str:
+    return " and ".join(keys_by_host) or "nobody"

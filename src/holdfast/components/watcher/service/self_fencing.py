@@ -1,8 +1,9 @@
-"""Self-fencing: a leader that reaches neither a majority of the hosts nor the dcs blocks its clients.
+"""Self-fencing: a database leader that reaches neither a majority of the hosts nor the dcs (etcd) blocks its clients.
 
-Its peers may have deposed it. Its clients could then read outdated rows, or rows that are rolled back later. Packets
-are dropped and not refused, so clients wait, and continue if the host remains the leader. Only the database's port
-is blocked. That does not affect the database's manager (Patroni), which uses a Unix socket.
+The other hosts may already have deposed such a leader. Its clients could then read outdated rows, or rows that are
+rolled back later. Packets are dropped rather than refused, so clients wait, and continue if the host remains the
+leader. Only the database's port is blocked. That does not affect the database's manager (Patroni), which uses a Unix
+socket.
 
 A host counts as *paused* while this service gets no CPU time, for example because its virtual machine is frozen.
 """
@@ -22,14 +23,13 @@ TABLE = table_name("self_fence")
 # A leader blocks its clients after this long without a majority. That is shorter than the time after which its peers
 # may fence it (heartbeats.GONE_S), but longer than a few lost datagrams.
 NO_MAJORITY_S = 0.8
-# How often `SelfFencing.step` runs while a peer is unreachable, and how often a self-fenced or deposed leader asks
-# its manager for the database's role.
-STEP_S, ROLE_POLL_S = 0.05, 0.5
-# How often `SelfFencing.step` runs while all peers are reachable.
-IDLE_STEP_S = 0.2
-# After this host has lost the leader key, its manager gets this long to stop the database. That is enough for a
-# working manager, and shorter than an election. But if another host became the leader while this one was paused, the
-# database is stopped at once.
+# How often `SelfFencing.step` runs while a peer is unreachable, and while all peers are reachable.
+STEP_S, IDLE_STEP_S = 0.05, 0.2
+# How often a self-fenced or deposed leader asks its manager for the database's role.
+ROLE_POLL_S = 0.5
+# After this host has lost the leader key, its manager gets this long to stop the database, before this service does.
+# That is enough for a working manager, and shorter than an election. But if another host became the leader while this
+# one was paused, the database is stopped at once.
 DEPOSED_GRACE_S = 1.0
 # The database is stopped once clients have been blocked for this long, because the peers are presumably electing a
 # new leader. It is not stopped if a peer was reached in that time, or if this host was paused.
@@ -37,8 +37,8 @@ STOP_AFTER_S = 0.5
 # A leader that reaches the dcs but no majority of the hosts resigns after 3 s. Transient faults are shorter.
 # The first NO_MAJORITY_S of that time pass before the loss of the majority is noticed.
 ISOLATED_S = 3.0 - NO_MAJORITY_S
-# The role and state in which a former leader may serve clients again. As a streaming replica it has discarded the
-# commits that only it had, and it catches up with the new leader.
+# The role and state in which a former leader may serve clients again. A streaming replica has discarded any commits
+# that the new leader lacks, and is catching up with that leader.
 STREAMING_REPLICA = ("replica", "streaming")
 
 
@@ -47,7 +47,7 @@ class SelfFencing:
 
     - ``is_leading``: the database has been the leader, and has not been seen as a streaming replica since.
     - ``is_deposed``: the dcs no longer names this host as the leader.
-    - ``is_enabled``: early failover is enabled.
+    - ``is_enabled``: the peers may depose a silent leader before its lease expires, so self-fencing is needed.
     - ``confirmed_at``: the start of the last dcs read that showed this host as the leader.
     - ``blocked_since``: when clients were blocked; 0.0 while they are not.
     - ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
@@ -69,7 +69,8 @@ class SelfFencing:
         """Record a dcs read that began at ``started_at`` and showed ``leader`` ("" for none)."""
         self.is_enabled = is_enabled
         if leader == self.heartbeats.name:
-            self.is_leading, self.is_deposed, self.confirmed_at = True, False, started_at
+            self.is_leading, self.is_deposed = True, False
+            self.confirmed_at = started_at
         elif self.is_leading and not self.is_deposed:
             was_replaced_in_pause = leader != "" and self.heartbeats.was_paused_since(self.confirmed_at)
             self.is_deposed, self.confirmed_at = True, 0.0
@@ -92,12 +93,12 @@ class SelfFencing:
             self.majority_at, self.pauses_seen = now, self.heartbeats.pause_count
         if self.is_deposed and self.is_enabled and 0.0 < self.stop_at <= now:
             self.stop_at = 0.0
-            self._stop("the dcs says that this host no longer leads, but its database was not stopped")
+            self._stop_database("the dcs says that this host no longer leads, but its database was not stopped")
         is_blocked_without_pause = self.blocked_since and self.pauses_at_block == self.heartbeats.pause_count
         if is_blocked_without_pause and now - self.blocked_since >= self._stop_delay_s():
             self.pauses_at_block = -1
             if not self.heartbeats.reached_since(self.blocked_since):
-                self._stop("no peer is reachable any more")
+                self._stop_database("no peer is reachable any more")
         if self.is_leading and (self.blocked_since or self.is_deposed) and now - self.role_polled_at >= ROLE_POLL_S:
             self.role_polled_at = now
             if self._query_role() == STREAMING_REPLICA:
@@ -121,7 +122,9 @@ class SelfFencing:
 
     def _block_clients(self, now: float) -> None:
         load_rules(self_fence_rules(self.settings.database.port))
-        self.blocked_since, self.heartbeats.is_isolated, self.pauses_at_block = now, True, self.heartbeats.pause_count
+        self.blocked_since = now
+        self.heartbeats.is_isolated = True
+        self.pauses_at_block = self.heartbeats.pause_count
         self.block_count += 1
         self.log(
             "neither a majority of the hosts nor the dcs is reachable: blocking clients, as another host may lead"
@@ -132,9 +135,10 @@ class SelfFencing:
         self.blocked_since, self.heartbeats.is_isolated = 0.0, False
         self.log(reason)
 
-    def _stop(self, reason: str) -> None:
+    def _stop_database(self, reason: str) -> None:
         """Stop the database if it is writable, as another host leads or soon will. Acknowledged commits are safe."""
         database = self.settings.database
+        # Only a read-only replica has a recovery process.
         if self.local.pid and not find_processes(database.recovery_title):
             self.log(f"{reason}: stopping the database")
             self.log(kill_with_children(self.local.pid, Path(database.pid_file)))

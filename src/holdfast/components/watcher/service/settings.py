@@ -26,7 +26,7 @@ class Certificates(NamedTuple):
 
 @stored_keys(local_endpoint="near", remote_endpoints="far")
 class DcsSettings(NamedTuple):
-    """How the watcher reaches the dcs.
+    """How the watcher reaches the dcs (the distributed configuration store, etcd).
 
     - ``gateway``: the URL path of the dcs's JSON gateway.
     - ``endpoints``: the URLs of all dcs members, the nearest first.
@@ -43,8 +43,11 @@ class DcsSettings(NamedTuple):
 
 @stored_keys(receiver_title="receiver", recovery_title="recovering", login_program="login", greeting_hex="knock")
 class DatabaseSettings(NamedTuple):
-    """The database's port, and its `FailoverTerms`, which `model/sql.py` explains.
+    """How the watcher reaches and recognises the database. `FailoverTerms` in `model/sql.py` explains all fields.
 
+    - ``prefix``: the prefix of the database's keys in the dcs.
+    - ``api_port``, ``status_path``, ``wake_path``: the API of the database's manager (Patroni), its path for the
+      status, and its path that makes the manager check the database at once.
     - ``receiver_title``: part of the title of the process that receives WAL from the leader.
     - ``recovery_title``: part of the title of the process that replays WAL, which only a replica has.
     - ``login_program``: a program that logs in and makes a tiny write.

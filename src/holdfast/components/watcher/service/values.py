@@ -1,6 +1,8 @@
-"""The protocol's immutable values: the contents of the dcs, a host's observations, and its decisions.
+"""The failover protocol's immutable values: the keys in the dcs (etcd), a host's observations, and its decisions.
 
-`protocol.py` explains the terms doubt, answer, voter, fence and promise.
+A host that no longer hears the database leader writes a *doubt* to the dcs, and a live leader writes an *answer*.
+Without an answer, the synchronous replicas *fence* the leader: they cut themselves off from it. Each then writes a
+*promise* to keep its fence, so that the leader can be safely *deposed* (removed). `protocol.py` has the details.
 """
 
 from collections.abc import Mapping
@@ -23,7 +25,7 @@ class LeaderKey:
 
 @dataclass(frozen=True, slots=True)
 class SyncKey:
-    """The sync key: the replicas that acknowledge commits (``voters``), and the key's revision.
+    """Patroni's key "sync": the replicas that acknowledge commits (``voters``), and the key's revision.
 
     - ``quorum``: how many other voters a candidate must reach in an election. The candidate and those voters together
       have every acknowledged commit.
@@ -173,7 +175,8 @@ class Decision:
     """A host's next step, and the reason for it.
 
     ``action`` is ``rest`` (do nothing), ``fence``, ``unfence``, or the name of a transaction (``doubt``,
-    ``withdraw``, ``answer``, ``resign``, ``promise``, ``retract``, ``depose``).
+    ``withdraw`` a doubt, ``answer``, ``resign``, ``promise``, ``retract`` a promise, ``depose``). ``target`` and
+    ``leader_revision`` identify the leader to fence, unfence or depose.
     """
 
     action: str

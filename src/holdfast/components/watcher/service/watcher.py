@@ -1,7 +1,9 @@
 """The watcher's main loop: read the dcs, decide, act, and log the reason.
 
-The watcher replaces a dead database leader without waiting for its lease to expire. `protocol.py` makes the
-decisions, and explains the terms doubt, answer, fence, promise and depose.
+The watcher replaces a dead database leader without waiting for its lease in the dcs (etcd) to expire. A host that no
+longer hears the leader writes a *doubt* to the dcs, and a live leader writes an *answer*. Without an answer, the
+replicas *fence* the leader: they cut themselves off from it. Each then writes a *promise* to keep its fence, so that
+the leader can be safely *deposed* (removed). `protocol.py` makes these decisions.
 """
 
 import json
@@ -56,6 +58,7 @@ class Watcher:
         self.fence: Fence | None = None
         self.fenced_since = self.backoff_until = self.fence_checked_at = self.dcs_read_at = self.reported_at = 0.0
         self.is_fence_verified = False
+        # The leader's name and the revision of the leader key in this host's current doubt; ("", 0) without one.
         self.doubted_leader: tuple[str, int] = ("", 0)
         self.doubted_at = 0.0
         self.last_message, self.last_reason = "", ""
@@ -71,14 +74,17 @@ class Watcher:
     def restore_fence(self) -> None:
         """Enforce a saved fence at startup, or lift it if its target is no longer a host of the database."""
         saved_fence = fencing.load_fence()
-        if saved_fence and saved_fence[0].target in self.settings.hosts:
-            self.fence, self.fenced_since = saved_fence
-            self.heartbeats.fenced_peer = self.fence.target
-            fencing.enforce(self.settings.hosts[self.fence.target], self.settings.database)
-            self.log(f"the fence against {self.fence.target} is in force again")
-        elif saved_fence:
+        if saved_fence is None:
+            return
+        fence, raised_at = saved_fence
+        if fence.target in self.settings.hosts:
+            self.fence, self.fenced_since = fence, raised_at
+            self.heartbeats.fenced_peer = fence.target
+            fencing.enforce(self.settings.hosts[fence.target], self.settings.database)
+            self.log(f"the fence against {fence.target} is in force again")
+        else:
             fencing.lift()
-            self.log(f"the fence against {saved_fence[0].target} is lifted: it is no longer a host of the database")
+            self.log(f"the fence against {fence.target} is lifted: it is no longer a host of the database")
 
     def run(self) -> None:
         """Run the loop until ``is_stopping`` is set, then lift the fence unless its target has been deposed."""
@@ -108,7 +114,7 @@ class Watcher:
         if self.wake_event.is_set() or self._is_decision_pending() or now - self.dcs_read_at >= interval_s:
             self.wake_event.clear()
             if self.heartbeats.was_paused_since(self.dcs_read_at):
-                self.dcs.leave_nearest()
+                self.dcs.avoid_local_member()
             self.dcs_read_at = now
             self._step(self._observe())
         if now - self.reported_at >= REPORT_S:
@@ -121,11 +127,13 @@ class Watcher:
         self._verify_fence_rules(now)
         silent_hosts, gone_hosts = self.heartbeats.silent_peers(DOUBT_S), self.heartbeats.silent_peers(GONE_S)
         if now < self.backoff_until:
+            # Only a host that counts as gone is fenced, so this prevents a new fence.
             gone_hosts = frozenset()
+        doubted_name, _ = self.doubted_leader
         return Observations(
             silent_hosts,
             gone_hosts,
-            is_answer_overdue=bool(self.doubted_leader[0]) and now - self.doubted_at >= ANSWER_TIMEOUT_S,
+            is_answer_overdue=bool(doubted_name) and now - self.doubted_at >= ANSWER_TIMEOUT_S,
             is_fence_expired=self._is_fence_expired(),
             is_fence_verified=self.is_fence_verified,
             is_isolated=self.self_fencing.is_isolated(now),
@@ -220,7 +228,9 @@ class Watcher:
         fencing.lift()
         if self._is_fence_expired() and self.snapshot.leader and self.snapshot.leader.name == decision.target:
             self.backoff_until = time.monotonic() + BACKOFF_S
-        self.fence, self.is_fence_verified, self.heartbeats.fenced_peer = None, False, ""
+        self.fence = None
+        self.is_fence_verified = False
+        self.heartbeats.fenced_peer = ""
         self.log(decision.reason)
         self.report()
 
@@ -234,7 +244,7 @@ class Watcher:
             self.fence = replace(self.fence, promise_revision=promise_revision)
             fencing.save_fence(self.fence, self.fenced_since)
         succeeded = self.dcs.run(decision.txn)
-        self.log(f"{decision.reason}{'' if succeeded else ' (lost to a concurrent change)'}")
+        self.log(decision.reason if succeeded else f"{decision.reason} (lost to a concurrent change)")
         self.wake_event.set()
 
     # Reporting
