@@ -43,14 +43,17 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     phase = context.spec.rotation
-    subcommand = "make-next" if phase is Phase.ACCEPT else "make"
+    # In the first phase of a key rotation, each host generates its next key while it still uses the current one.
+    keygen_subcommand = "make-next" if phase is Phase.ACCEPT else "make"
     unit_text = render(
         __package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL_INTERFACE, keys=KEYS_FOLDER
     )
     return (
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
         replace(launcher_file(PROGRAM, "wireguard tunnel"), early=True),
-        KeyPair(_public_keys_name(context.host), generate_argv=(PROGRAM, subcommand), show_argv=(PROGRAM, "show")),
+        KeyPair(
+            _public_keys_name(context.host), generate_argv=(PROGRAM, keygen_subcommand), show_argv=(PROGRAM, "show")
+        ),
         # A change only reloads the unit, because a restart would cut the host off.
         File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{UNIT}", unit_text, unit=UNIT, effect=Effect.RELOAD),
@@ -58,7 +61,8 @@ def build(context: Context) -> tuple[Part, ...]:
         # The unit stays "active" when somebody removes the interface or adds a peer, so this step checks the
         # interface itself.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
-        # This step is skipped once it has succeeded, so that a dead host does not block later applies.
+        # "greet" checks that all peers are reachable, and then creates the marker file "greeted". The check runs only
+        # until it has succeeded once, so that a dead host does not block later runs of `holdfast apply`.
         Step(
             "reach the other hosts",
             (PROGRAM, "greet"),
@@ -78,8 +82,10 @@ def _switch_phase_parts() -> tuple[Part, ...]:
     follower = running_unit(FOLLOWER_UNIT, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
     # The effect RESTART makes hosts switch one at a time. If two switched at once, their handshakes could collide and
     # be delayed by 5 s.
-    switched_test = ("test", "!", "-e", f"{KEYS_FOLDER}/next")
-    switch = Step("use the new key", (PROGRAM, "switch"), unless=switched_test, effect=Effect.RESTART, timeout_s=120)
+    has_no_next_key = ("test", "!", "-e", f"{KEYS_FOLDER}/next")
+    switch = Step(
+        "use the new key", (PROGRAM, "switch"), unless=has_no_next_key, effect=Effect.RESTART, timeout_s=120
+    )
     return (*follower, switch)
 
 
