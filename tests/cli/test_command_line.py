@@ -58,7 +58,7 @@ def test_a_plan_that_nobody_answers_is_none(deserted: Desk) -> None:
 def test_a_plan_that_misses_a_host_is_not_saved(desk: Desk) -> None:
     desk.down = {"c"}
     code, _, said = desk.holdfast("plan", "--out", "p.json")
-    assert (code, "p.json is not written" in said) == (Exit.DEGRADED, True)
+    assert (code, "p.json was not written" in said) == (Exit.DEGRADED, True)
     assert not (desk.folder / "p.json").exists()
     assert desk.holdfast("plan", "--out", "p.json", "--without", "c")[0] == Exit.OK
     assert (desk.folder / "p.json").exists()

@@ -155,4 +155,4 @@ def test_the_mirror_names_a_lost_folder_only_if_it_has_files(tmp_path: Path) -> 
     (tmp_path / "lost-1/empty").mkdir(parents=True)
     assert examine("rsync", "mirror", lost_pattern=f"{tmp_path}/lost-*") == Reading(State.OK)
     files.replace(tmp_path / "lost-2/uploads/file", "")
-    assert "lost-2 has files" in examine("rsync", "mirror", lost_pattern=f"{tmp_path}/lost-*").warning
+    assert "lost-2 holds files" in examine("rsync", "mirror", lost_pattern=f"{tmp_path}/lost-*").warning

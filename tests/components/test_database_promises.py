@@ -11,7 +11,8 @@ from holdfast.design.failures import Failure, cost_of
 from holdfast.model.guarantees import Feature
 from holdfast.model.outage import UNTIL_REPAIRED, Outage
 from holdfast.model.probes import Reading, State, reading_of
-from holdfast.model.spec import Durability, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlTerms
 from tests.support.databases import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
 

@@ -176,7 +176,7 @@ def test_only_named_load_balancers_are_believed() -> None:
     ("proxy", "message"),
     [
         ("lb.example", "an address or a network such as 10.0.0.5 or 10.0.0.0/24, not 'lb.example'"),
-        ("10.5.0.9/8", "'10.5.0.9/8' is an address in one"),
+        ("10.5.0.9/8", "'10.5.0.9/8' has host bits set"),
         ("0.0.0.0/0", "0.0.0.0/0 matches every address"),
         ("'fe80::%x;y/10'", "not 'fe80::%x;y/10'"),
     ],

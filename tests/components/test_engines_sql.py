@@ -25,7 +25,8 @@ from holdfast.model.contract import Component
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Package, Unit
 from holdfast.model.probes import Answer, Reading, State, reading_of
-from holdfast.model.spec import Durability, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Spec
 from tests.support.databases import apart, placed, reading, refused, script, spec, weaknesses_of
 from tests.support.layouts import probes
 from tests.support.probing import http_answer

@@ -141,7 +141,7 @@ def test_a_mariadb_table_gets_a_free_name_when_it_is_complete(
     ("there", "table", "why"),
     [
         (("orders", "restored_orders"), "orders", "restored_orders already"),
-        (("orders",), "", "with tables: nothing was changed"),
+        (("orders",), "", "has tables: nothing was changed"),
         (("orders", mariadb.INCOMPLETE_MARKER), "", "a restore was interrupted"),
     ],
 )

@@ -76,7 +76,9 @@ def test_a_member_that_does_not_come_up_gives_all_the_former_configuration_back(
     api = Patroni(config(GOOD, pause=True), GOOD)
     settings["configure"](api, *paths)
     assert api.config == config(BAD, pause=True, former=config(GOOD))
-    with pytest.raises(SystemExit, match=r"shared_preload_libraries = pg_cron; all members .* could not access file"):
+    with pytest.raises(
+        SystemExit, match=r"shared_preload_libraries = pg_cron, .* undone on all members: could not access file"
+    ):
         settings["restart"](api, paths[1])
     assert api.config == config(GOOD, pause=True)
     assert api.own()["state"] == "running"

@@ -137,7 +137,7 @@ def test_the_numbers_of_removed_sites_outlast_the_loss_of_all_servers(tmp_path: 
 )
 def test_a_recovery_along_abandoned_wal_is_refused(restored: list[Heartbeat], is_abandoned: bool) -> None:
     _, lineage = lineage_options([(1, "a", 10.5), (2, "z", 20.0), (3, "a", 30.0)], 15.0)
-    with pytest.raises(HostError, match="host z wrote") if is_abandoned else nullcontext():
+    with pytest.raises(HostError, match="the data that host z had") if is_abandoned else nullcontext():
         check_lineage(lineage, lambda _: json.dumps(restored))
 
 

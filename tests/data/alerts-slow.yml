@@ -31,7 +31,7 @@ tests:
             exp_annotations:
               runbook: holdfast runbook securityupdatesoverdue
               what: security updates have been pending on a for 8 days
-              remedy: holdfast host patch; holdfast status names the packages
+              remedy: run holdfast host patch; holdfast status lists the affected packages
       - {alertname: VulnerabilityExploited, eval_time: 9h}
       - alertname: VulnerabilityExploited
         eval_time: 12h
@@ -40,7 +40,7 @@ tests:
             exp_annotations:
               runbook: holdfast runbook vulnerabilityexploited
               what: a has 2 vulnerabilities that are known to be exploited
-              remedy: holdfast host patch; holdfast status names the packages
+              remedy: run holdfast host patch; holdfast status lists the affected packages
       - {alertname: VulnerabilityRemote, eval_time: 30h}
       - alertname: VulnerabilityRemote
         eval_time: 36h
@@ -49,4 +49,4 @@ tests:
             exp_annotations:
               runbook: holdfast runbook vulnerabilityremote
               what: a has 2 vulnerabilities that can be exploited over the network
-              remedy: holdfast host patch; holdfast status names the packages
+              remedy: run holdfast host patch; holdfast status lists the affected packages

@@ -80,7 +80,7 @@ def test_a_cluster_cannot_change_its_release(tmp_path: Path, has_lost_all_server
 
 def test_off_site_backups_on_debian_14_need_files_that_carry_their_key() -> None:
     layers = "database: {}, backup: {to: [{sftp: {server: box, user: me, path: /b, key: k, known_hosts: h}}]}"
-    with pytest.raises(SpecError, match="only backups of files take the key"):
+    with pytest.raises(SpecError, match="off-site only with file backups"):
         build_spec(cluster_file(layers, extra=FORKY))
     design = build_design(cluster_file(f"{layers}, app: {{source: web, command: run, files: [data]}}", extra=FORKY))
     assert len(design.state_copies()) == 1

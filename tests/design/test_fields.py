@@ -44,15 +44,15 @@ def content(design: Design, member: str, path: str) -> str:
 @pytest.mark.parametrize(
     ("option", "hint"),
     [
-        ("interface: $(touch /root/owned)", "ip link shows their names"),
-        ("interface: $(id)", "ip link shows their names"),
+        ("interface: $(touch /root/owned)", "list them with `ip link`"),
+        ("interface: $(id)", "list them with `ip link`"),
         ("interface: eth0:1", "write eth0"),
-        ("interface: a-name-of-sixteen", "ip link shows their names"),
+        ("interface: a-name-of-sixteen", "list them with `ip link`"),
         ("server_name: a..b", ""),
         ("server_name: https://shop.example.org/", "write shop.example.org"),
-        ("server_name: '*.example.org'", "write _ to serve every name"),
+        ("server_name: '*.example.org'", "wildcards are not supported here; write _ to accept any name"),
         ("server_name: bücher.example", "write xn--bcher-kva.example"),
-        ("server_name: shop.example.org; return 200", "write _ to serve several names"),
+        ("server_name: shop.example.org; return 200", "only one name is allowed; write _ to accept any name"),
         ("max_body_size: 100", "write 100m"),
         ("max_body_size: 20MB", "write 20m"),
     ],
@@ -141,7 +141,7 @@ def test_a_layer_that_lacks_another_is_told_in_its_line() -> None:
 @pytest.mark.parametrize(
     ("layers", "what"),
     [
-        ("  database: {hosts: [a, b, c]}\n", "clients elsewhere reach nothing but SSH"),
+        ("  database: {hosts: [a, b, c]}\n", "outside clients can reach only SSH"),
         (f"  edge: {{hosts: [a, b, c], vip: }}\n  app: {{{APP}, {COMMAND}}}\n", "no floating address"),
     ],
 )

@@ -56,7 +56,7 @@ def test_the_copy_of_a_tunnel_leads_to_no_public_address(desk: Desk) -> None:
     ("words", "why"),
     [
         ((".",), "is not empty"),
-        (("trial", "--network", "192.0.0.0/16"), "would hide the servers"),
+        (("trial", "--network", "192.0.0.0/16"), "would make the real servers"),
         (("trial", "--network", "10.77.0.0/30"), "too small"),
         (("trial", "--network", "near"), "Invalid value"),
     ],

@@ -18,7 +18,8 @@ from holdfast.design.parse import parse
 from holdfast.model.component import Declaration
 from holdfast.model.contract import Component, Releases, Rules
 from holdfast.model.parts import Part
-from holdfast.model.spec import Durability, Host, Layer, Options, Problem, Source, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Host, Layer, Options, Problem, Source, Spec
 from tests.support.project import DATA, ROOT
 
 BAD = DATA / "bad"

@@ -44,7 +44,7 @@ def test_checks_of_the_other_site_have_a_second_to_connect_and_local_ones_stay_f
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        ("standby: true", "", "one of them is the standby"),
+        ("standby: true", "", "one of them the standby"),
         ("site: south", "site: sooth", "site sooth of host z is not in `sites`"),
         (", site: south", "", "site south has no host"),
         ("10.92.0.11", "10.91.0.14", "overlap"),
@@ -108,7 +108,7 @@ def test_a_site_is_removed_only_once_the_other_one_writes() -> None:
         return "".join(list_removal_obstacles(design(), "north", readings))
 
     assert not said(seen(SOUTH, "z", "z"))
-    assert "z cannot confirm" in said(seen(SOUTH, ""))
+    assert "until z can confirm" in said(seen(SOUTH, ""))
     assert "north is in charge" in said(seen(SOUTH, "z", "z") | seen(Term(3, "north"), "a", "abc"))
 
 

@@ -90,13 +90,13 @@ def test_probes_that_time_out_before_a_fault_do_not_end_the_drill(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float
 ) -> None:
     """The first fault is aimed when the monitor pauses, a later one by whatever status there is then."""
-    paused, unknown = monitor.Monitor.extend_pause, Reading(State.UNKNOWN, reason="timed out", timed_out=True)
+    paused, unknown = monitor.Monitor.extend_probe_pause, Reading(State.UNKNOWN, reason="timed out", timed_out=True)
     timeouts = iter(range(2 if at_s else 1))
 
-    def extend_pause(self: monitor.Monitor) -> None:
+    def extend_probe_pause(self: monitor.Monitor) -> None:
         paused(self)
         if next(timeouts, None) is not None:
             self.status = derive_status(self._design, dict.fromkeys(self._design.members, unknown))
 
-    monkeypatch.setattr(monitor.Monitor, "extend_pause", extend_pause)
+    monkeypatch.setattr(monitor.Monitor, "extend_probe_pause", extend_probe_pause)
     assert [each.hosts for each in record(tmp_path, monkeypatch, at_s).faults] == [("a",)]

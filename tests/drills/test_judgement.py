@@ -53,7 +53,7 @@ def test_only_a_time_that_nobody_wrote_leaves_room_for_a_busy_computer() -> None
     slow = [path("write order", 2.3)]
     assert judge_recovery_time(slow, 1.5)[0].verdict is Verdict.BROKEN
     (roomy,) = judge_recovery_time(slow, 1.5, slack_factor=2.0)
-    assert (roomy.verdict, roomy.target) == (Verdict.KEPT, "1.5 s, on a busy computer 3 s")
+    assert (roomy.verdict, roomy.target) == (Verdict.KEPT, "1.5 s (3 s on a busy computer)")
     assert judge_recovery_time([path("write order", 3.1)], 1.5, slack_factor=2.0)[0].verdict is Verdict.BROKEN
 
 

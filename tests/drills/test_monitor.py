@@ -76,7 +76,7 @@ def test_nobody_is_asked_for_health_while_the_monitor_pauses(tmp_path: Path, mon
     async def drill() -> tuple[Status | None, float]:
         async with monitor_of(machines) as seeing:
             await until_health(seeing, "healthy")
-            await seeing.pause()
+            await seeing.pause_probes()
             begun_s, before = time.monotonic(), seeing.status
             await asyncio.sleep(0.8)
             resting = seeing.status

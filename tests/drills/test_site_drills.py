@@ -11,7 +11,7 @@ from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import judge_recovery_point
 from holdfast.drills.record import Verdict
-from holdfast.model.site_promises import SitePromises
+from holdfast.model.promises import SitePromises
 from tests.support.cluster_files import build_design, build_spec
 from tests.support.histories import ledger, read, write
 from tests.support.sites import FILE, design
@@ -56,12 +56,12 @@ def test_the_promise_for_sites_needs_sites() -> None:
 @pytest.mark.slow
 def test_check_names_what_each_site_lacks() -> None:
     said = "\n".join(f"{each.location}: {each.message}" for each in site_findings(design()))
-    assert "site south: without backups" in said
+    assert "site south: south has no backups" in said
     assert "site south: one server" in said
     assert "site north: one server" not in said
     assert "5432/tcp" in said
     assert "2379" not in said
-    assert "without backups" not in str(list(site_findings(build_design(FILE + "  backup: {}"))))
+    assert "has no backups" not in str(list(site_findings(build_design(FILE + "  backup: {}"))))
     assert find_smallest_remedy(design().spec) == ""
 
 

@@ -128,7 +128,7 @@ def test_a_killed_apply_is_resumed_by_one_operator_at_a_time(cluster: LabCluster
             second = cluster.holdfast("apply", "-y", expect=75)
             first.send_signal(signal.SIGCONT)
             first.communicate(timeout=120)
-        assert re.search(r"locked: \w+ on \S+ runs 'holdfast apply' since \d{4}-", second.stderr)
+        assert re.search(r"locked: \w+ on \S+ has been running 'holdfast apply' since \d{4}-", second.stderr)
         assert first.returncode == 0
         measured("resumed, held up by a second operator, and done after (s)", time.monotonic() - begun)
         shop.shop_calmly(for_s=1)

@@ -159,7 +159,7 @@ def test_an_image_comes_from_a_registry_that_wants_a_password(roomy: LabCluster,
         push(roomy, builder, "localhost/base", there, f"{USER}/pages:1")
         add_pages(roomy, f"image: '{there}/{USER}/pages:1', registry: '{USER}@{there}'")
         refused = roomy.holdfast("apply", "-y", expect=1, timeout_s=300).stderr
-        assert "REGISTRY_PASSWORD: is missing, see: holdfast secret set REGISTRY_PASSWORD" in refused
+        assert "REGISTRY_PASSWORD is not set: run holdfast secret set REGISTRY_PASSWORD" in refused
         roomy.holdfast("secret", "set", "REGISTRY_PASSWORD", "--app", "pages", stdin=PASSWORD)
         roomy.holdfast("apply", "-y", timeout_s=300)
     assert "Directory listing" in visit(roomy)

@@ -73,7 +73,7 @@ SETUPS = {
         lost_s=120.0,
         # Not measured without the silence of the storage, which takes as long as a gate waits.
         back_s=math.inf,
-        files_are_back="the files of album are those of",
+        files_are_back="the files of album were restored from",
     ),
 }
 

@@ -320,7 +320,7 @@ def test_equal_timelines_are_noticed_and_copied_anew(database: Database) -> None
         cluster.inside(leader, "systemctl", "restart", "patroni")
         seconds_until(lambda: any(database.sql(timeline, host, check=False) for host in north))
         theirs = database.sql(f"CREATE TABLE only_north (); {timeline}")
-        assert "without loss" in cluster.holdfast("site", "switch", "south", "-y", expect=1).stderr
+        assert "without losing data" in cluster.holdfast("site", "switch", "south", "-y", expect=1).stderr
         assert re.search(r"north has up to [1-9]\d* more transactions", switch(cluster, "south", "--lost", "north"))
         assert not any(database.sql(timeline, host, check=False) for host in north)
         assert database.sql(f"CREATE TABLE only_south (); {timeline}", "z") == theirs

@@ -249,7 +249,7 @@ def test_a_slow_disk_is_slow_for_one_machine_and_until_it_is_healed(site: Site) 
     async def story(injector: Injector) -> None:
         await injector.inject(injection, "test-slow", 60)
         (sentence,) = await injector.evidence(injection)
-        assert sentence.startswith("100 writes a second reach the disk of b")
+        assert sentence.startswith("100 writes per second reach the disk of b")
         begun_s = time.monotonic()
         await on(injector, "b", "dd", "if=/dev/zero", "of=/synced", "bs=4096", "count=100", "oflag=dsync")
         assert time.monotonic() - begun_s > 0.8

@@ -54,6 +54,6 @@ def test_files_come_back_after_a_deletion_and_to_an_empty_server(cluster: LabClu
     cluster.holdfast("switchover", "--to", "c", "-y")
     cluster.ready()
     # It keeps backups itself: the files come from the other one that does.
-    assert "the files of app are those of" in cluster.replace("c")
+    assert "the files of app were restored from the backup of" in cluster.replace("c")
     assert found() == after
     assert cluster.inside("c", "stat", "-c", "%U", f"{FOLDER}/second").strip() == "app"

@@ -43,7 +43,7 @@ def test_the_site_has_arrived_with_its_new_address(agency: Agency) -> None:
     ]
     assert agency.sql("SELECT count(*) FROM bk7_tickets") == "3"
     assert Editor(URL, agency.authority, PASSWORD).is_logged_in()
-    assert "its data stays as it is" in move_in(agency)
+    assert "nothing was imported" in move_in(agency)
 
 
 def test_imported_uploads_are_in_the_backups_at_once(agency: Agency) -> None:
@@ -56,7 +56,7 @@ def test_a_plan_finds_what_only_the_database_refuses(agency: Agency, tmp_path: P
     text = gzip.decompress((agency.folder / "old.sql.gz").read_bytes())
     (tmp_path / "bad.sql").write_bytes(text.replace(b"`grp` int", b"`grp` nonsense"))
     said = agency.holdfast("import", "--app", "app", "--plan", str(tmp_path / "bad.sql"), expect=1).stderr
-    assert "table bk7_tickets: the database refuses it" in said
+    assert "table bk7_tickets: the database refused a statement" in said
     assert agency.sql("SHOW DATABASES LIKE 'app-%'") == ""
     assert agency.ask("/bread/").status == 200
 

@@ -82,7 +82,7 @@ def test_only_the_plan_that_was_shown_is_applied(clone: Path, production: LabClu
     shown = (clone / "pipeline-reports/plan.md").read_text()
     print(shown)
     assert "77m" in shown
-    assert "is not the live release" in shown
+    assert "differs from the live release" in shown
 
     run(clone, *GIT, "switch", "main")
     run(clone, *GIT, "merge", "--squash", "change")

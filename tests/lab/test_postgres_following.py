@@ -139,7 +139,7 @@ def test_updates_never_fail_on_the_old_server(move: Move) -> None:
     move.start(f"{ORDERS} CREATE TABLE keyless AS SELECT 1 AS n;")
     move.on_old("UPDATE keyless SET n = 2; CREATE TABLE later AS SELECT 1 AS n; UPDATE later SET n = 2;")
     move.on_old("BEGIN; ALTER TABLE orders DROP CONSTRAINT orders_pkey; UPDATE orders SET note = 'x'; COMMIT;")
-    assert re.search("not followed: public.(later|orders), public.(later|orders)", move.follower.follow().problem)
+    assert re.search("not replicated: public.(later|orders), public.(later|orders)", move.follower.follow().problem)
     move.old.call("pg_dump", "-U", move.name, move.name)
 
 

@@ -112,7 +112,7 @@ def test_a_trial_runs_apart_and_names_what_the_dump_lacks(site: Site) -> None:
     stderr = site.load(proof[site.till] + site.dump(), "--plan")
     site.query("DROP TABLE newer")
     assert "takes their place: newer\n" in stderr.replace("public.", "")
-    assert "took the whole dump" in stderr
+    assert "loaded the whole dump" in stderr
     site.assert_intact()
 
 

@@ -190,7 +190,7 @@ def test_an_export_is_tried_and_imported_unless_it_is_cut(cluster: LabCluster, t
     new_table(cluster, till, "exported", 3)
     cut.write_bytes(gzip.decompress(dump.read_bytes()).rpartition(b"CREATE TABLE")[0])
     assert "truncated" in cluster.holdfast("import", str(cut), *app, "--replace", "-y", expect=1).stderr
-    assert "took the whole dump" in cluster.holdfast("import", str(dump), *app, "--plan").stderr
+    assert "loaded the whole dump" in cluster.holdfast("import", str(dump), *app, "--plan").stderr
     assert sql(cluster, till, "SELECT id FROM exported") == ["3"]
     cluster.holdfast("import", str(dump), *app, "--replace", "-y")
     seconds_until(lambda: ids_by_member(cluster, till, "exported") == [{1, 2}] * 3)

@@ -157,7 +157,7 @@ def test_evidence_of_delay() -> None:
 
 def test_evidence_of_a_slow_disk_is_the_limit_in_force() -> None:
     read = HYPERVISOR_OF_LAB.slow_disk("a", 100).evidence[0].read
-    assert read(Output(0, "100 0.104")) == "100 writes a second reach the disk of a, and a test write took 0.10 s"
+    assert read(Output(0, "100 0.104")) == "100 writes per second reach the disk of a, and a test write took 0.10 s"
     assert [read(each) for each in (Output(0, "0 0.3"), Output(0, ""), Output(1, "100 0.1"))] == ["", "", ""]
 
 

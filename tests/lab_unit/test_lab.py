@@ -86,7 +86,7 @@ def test_what_is_made_does_not_move() -> None:
     grown = a_plan(machines=(*a_plan().machines, MachinePlan("c", "10.77.0.13")))
     plan.refuse_change("shop", before, plan.layout(grown))
     moved = a_plan(machines=(MachinePlan("a", "10.77.0.21"), MachinePlan("b", "10.77.0.12")))
-    with pytest.raises(LabError, match=r"machine a 10\.77\.0\.11 and should now have 10\.77\.0\.21"):
+    with pytest.raises(LabError, match=r"machine a 10\.77\.0\.11, but now needs 10\.77\.0\.21"):
         plan.refuse_change("shop", before, plan.layout(moved))
 
 

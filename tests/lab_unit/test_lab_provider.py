@@ -64,7 +64,7 @@ def test_a_file_that_does_not_fit_is_refused(page: Topology, kind: Topology, com
     [
         (a_plan(Topology.ROUTED, machines=(replace(A, public=""),)), "host a has no public address"),
         (a_plan(Topology.ROUTED, reserved=("10.0.0.100",)), "unreachable from the outside"),
-        (a_plan(Topology.ROUTED, other_networks=("10.1.0.0/16",)), "has one site"),
+        (a_plan(Topology.ROUTED, other_networks=("10.1.0.0/16",)), "only one site"),
         (a_plan(Topology.LAYER2, reserved=("203.0.113.7",)), "one block"),
         (a_plan(Topology.NAT, machines=(A, replace(B, address="10.0.1.139"))), "used twice"),
     ],
@@ -75,7 +75,7 @@ def test_a_plan_that_does_not_fit_is_refused(plan: LabPlan, complaint: str) -> N
 
 
 def test_a_lab_keeps_its_topology() -> None:
-    with pytest.raises(LabError, match="topology routed and should now have nat"):
+    with pytest.raises(LabError, match="topology routed, but now needs nat"):
         refuse_change("shop", layout(a_plan(Topology.ROUTED)), layout(a_plan(Topology.NAT)))
 
 

@@ -214,7 +214,7 @@ def test_cron_never_runs_on_the_data_of_a_rehearsal(desk: Desk) -> None:
     ("name", "text", "why"),
     [
         ("old.sql.gz", DUMP.replace(b"bk7_", b"wp_"), "no table bk7_options"),
-        ("old.sql.gz", DUMP.replace(b"bakery.example'", b"bakery.example/blog'"), "not at the top of a domain"),
+        ("old.sql.gz", DUMP.replace(b"bakery.example'", b"bakery.example/blog'"), "not at the root of a domain"),
         ("old/wp-config.php", b"<?php define('MULTISITE', true);", "multisite"),
         ("cluster.yaml", b"name: mine", "already exists"),
     ],
@@ -231,10 +231,10 @@ def test_what_cannot_be_moved_is_refused_before_anything_is_written(
 @pytest.mark.parametrize(
     ("arguments", "why"),
     [
-        ((), "give a DUMP"),
+        ((), "specify either a DUMP"),
         (("--from", "root@10.1.0.50:/var/www"), "needs your servers"),
         (("10.1.0.1", "10.1.0.2", "10.1.0.3", "--from", "10.1.0.50"), "name the site's folder"),
-        (("10.1.0.1", "10.1.0.2", "10.1.0.3", "--from", "10.1.0.50:/var/www", "--rehearse"), "need a dump"),
+        (("10.1.0.1", "10.1.0.2", "10.1.0.3", "--from", "10.1.0.50:/var/www", "--rehearse"), "work only with a dump"),
     ],
 )
 def test_a_live_move_needs_the_old_folder_and_real_servers(desk: Desk, arguments: tuple[str, ...], why: str) -> None:
@@ -333,7 +333,7 @@ def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) ->
     desk.holdfast("move", "old", "old.sql.gz")
     seen = [ExistingData("", ()), ExistingData("database app has 12 tables", ())]
     desk.monkeypatch.setattr("holdfast.workflows.importing._inspect_target", AsyncMock(side_effect=seen))
-    assert "has got data meanwhile" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
+    assert "received data while" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
 
 
 @pytest.mark.slow

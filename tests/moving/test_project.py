@@ -100,7 +100,7 @@ def test_node_with_several_drivers_is_switched_to_the_stores_of_the_cluster(tmp_
     plan = make_plan(tmp_path, {"package.json": package, ".example.env": examples})
     values = [plan.environment[name] for name in ("DB_CLIENT", "REDIS_ENABLED", "SITE_DOMAIN")]
     assert values == ["pg", "true", "shop.example.org"]
-    assert plan.to_do == ["Check these, whose examples suit a developer's computer: SEARCH."]
+    assert plan.to_do == ["Check these variables; their example values look like local development settings: SEARCH."]
     assert "build-essential" in plan.app["build_packages"]
 
 
@@ -115,7 +115,7 @@ def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "obstacle"),
     [
-        (NODE | {"app.js": "connect('localhost')"}, "reads no variable for its database"),
+        (NODE | {"app.js": "connect('localhost')"}, "reads no database settings"),
         ({"package.json": NODE["package.json"].replace("pg", "better-sqlite3")}, "servers cannot share"),
         ({"package.json": NODE["package.json"].replace("pg", "express-session")}, "one server's memory"),
         (NODE | {"app.js": "connect(`pg://me@${process.env.PGHOST}:5432/app`)"}, "fixed port for its database"),

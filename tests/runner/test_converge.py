@@ -249,12 +249,12 @@ def test_a_standby_is_interrupted_when_the_one_before_is_a_standby_again_and_not
     lab.told.clear()
     back = {"store@b/role": {"exit_code": 0, "stdout": "replica", "stderr": ""}}
     lab.machines["b"].probes_after = {"unit:store.service": back}
-    with pytest.raises(GateError, match=r"store@b \(replica only\)"):
+    with pytest.raises(GateError, match=r"store@b \(its role is replica\)"):
         lab.apply(spec(size=11))
     assert [text for text in lab.told if text.startswith("changing")] == ["changing store@b"]
     lab.roles(b="standby")
     # The toy's leader keeps its role: that is where it ends now.
-    with pytest.raises(GateError, match=r"store@a \(leader only\)"):
+    with pytest.raises(GateError, match=r"store@a \(its role is leader\)"):
         lab.apply(spec(size=11))
     assert "changing store@c" in lab.told
 

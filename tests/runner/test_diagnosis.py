@@ -69,7 +69,7 @@ FROZEN = lines(
         ),
         (
             lines(
-                "0 c holdfast-watch the database (process 7) has greeted nobody for 6 s: killing it",
+                "0 c holdfast-watch the database (process 7) has answered no new connection for 6 s: killing it",
                 "0.4 c patroni INFO: Primary crashed. Failing over.",
             ),
             "PostgreSQL on c accepted connections but did not answer",
@@ -97,7 +97,7 @@ def test_what_followed_and_what_customers_noticed_is_told_apart() -> None:
     told = told_by(POWER_CUT)
     assert told.other_failures == ()
     assert [each.description for each in told.consequences] == [
-        "applications on b reached no database that takes writes",
+        "applications on b could not reach a writable database",
         "c leads the database",
     ]
     assert [(each.description, each.count) for each in told.customer_effects] == [

@@ -98,7 +98,7 @@ def test_one_drill_or_load_test_comes_after_the_other(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     with (
         measurement_lock(file, "prove"),
-        pytest.raises(LockedError, match="runs 'holdfast drill prove' since"),
+        pytest.raises(LockedError, match="has been running 'holdfast drill prove' since"),
         measurement_lock(file, "load"),
     ):
         pass

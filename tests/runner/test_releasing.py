@@ -134,7 +134,7 @@ def test_what_was_never_live_is_taken_as_it_lies_there_now(
     # From now on only a release changes it.
     made.paint("later")
     ended, _, said = made.holdfast("apply", "-y")
-    assert (ended, "is not the live release" in said, made.line()) == (Exit.OK, True, (first,))
+    assert (ended, "differs from the live release" in said, made.line()) == (Exit.OK, True, (first,))
 
 
 def test_a_release_runs_no_migration_of_another_application(desk: Desk) -> None:

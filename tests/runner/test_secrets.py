@@ -75,5 +75,5 @@ def test_what_installs_an_application_gets_what_the_file_names_and_no_more(desk:
     assert found.secrets == ("NPM_TOKEN", "OTHER")
     vault = Vault.beside(file)
     assert vault.operator_secrets_of("app", found.secrets[:1]) == {"NPM_TOKEN": "secret"}
-    with pytest.raises(VaultError, match="OTHER: is missing, see: holdfast secret set OTHER --app app"):
+    with pytest.raises(VaultError, match="OTHER is not set: run holdfast secret set OTHER --app app"):
         vault.operator_secrets_of("app", found.secrets)

@@ -82,8 +82,8 @@ def test_the_other_site_does_not_count_as_a_copy() -> None:
         (("a", ""), ("abcz",), "", "adding a site needs its own apply"),
         (("az",), ("abc", ""), "", "removing a site needs its own apply"),
         (("az",), ("b", ""), "", "the hosts of the site in charge"),
-        (("abcz",), ("abc", ""), "cz", "c is left out"),
-        (("az",), ("az", "sites: {south: {}, north: {standby: true}}"), "", "south keeps `standby: true`"),
+        (("abcz",), ("abc", ""), "cz", "c is excluded"),
+        (("az",), ("az", "sites: {south: {}, north: {standby: true}}"), "", "south must keep `standby: true`"),
     ],
 )
 def test_a_site_comes_or_goes_by_itself(old: tuple[str, ...], new: tuple[str, ...], without: str, words: str) -> None:
@@ -129,7 +129,7 @@ def test_a_half_added_site_is_not_just_forgotten() -> None:
         unsettled_members=frozenset(design("az").at("south").members),
     )
     assert not any(site_obstacles(cut, design("az"), frozenset()))
-    assert "half added" in next(site_obstacles(cut, design("a", ""), frozenset()))
+    assert "partly added" in next(site_obstacles(cut, design("a", ""), frozenset()))
 
 
 def nobody(_host: object) -> NoReturn:

@@ -182,7 +182,7 @@ def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
 def test_the_last_repository_is_not_given_up(engine: str, old: str, new: str) -> None:
     before, after = (design("a", f"database: {{engine: {engine}}}, backup: {{to: [{each}]}}") for each in (old, new))
     (refusal,) = transition_obstacles(plan_phases(layout_of(before), after, frozenset()), frozenset())
-    assert "List an old location with the new ones" in refusal
+    assert "Keep an old location in the cluster file" in refusal
 
 
 @pytest.mark.slow

@@ -83,7 +83,7 @@ def test_a_copy_of_two_sites_has_two_networks_of_its_own() -> None:
     copy = spec_of(rewrite_for_lab(TWO_SITES, Path("/cluster.yaml"), IPv4Network("10.99.0.0/24")).text)
     assert [each.address for each in copy.hosts] == ["10.99.0.11", "10.99.1.11"]
     assert [str(each.network) for each in copy.sites] == ["10.99.0.0/24", "10.99.1.0/24"]
-    with pytest.raises(UsageError, match=r"would hide the servers in 10\.1\.1\.0"):
+    with pytest.raises(UsageError, match=r"the real servers in 10\.1\.1\.0"):
         rewrite_for_lab(TWO_SITES, Path("/cluster.yaml"), IPv4Network("10.1.0.0/24"))
 
 

@@ -68,7 +68,7 @@ def test_the_pairs_that_are_left_out_are_still_impossible(tmp_path: Path) -> Non
     with pytest.raises(SpecError, match="cannot use the shared folder"):
         spec_of(SoakFile(PLAIN, 3, CONTAINER, "galera files").text())
     text = SoakFile(ROUTED, 1, PROGRAM, "galera sites").text().replace("standby:", "vip: 203.0.113.100, standby:")
-    with pytest.raises(LabError, match="has one site"):
+    with pytest.raises(LabError, match="only one site"):
         topology.check_topology(lab_of(tmp_path / "cluster.yaml", make_design(spec_of(text)), topology=ROUTED).plan)
 
 

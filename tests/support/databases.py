@@ -17,7 +17,8 @@ from holdfast.model.contract import Component, Instance
 from holdfast.model.finding import Finding
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, Host, Layer, Options, Problem, Promises, Spec
+from holdfast.model.promises import Durability, Promises
+from holdfast.model.spec import Host, Layer, Options, Problem, Spec
 from holdfast.model.ssh import Ssh
 from tests.support.cluster_files import build_spec
 

@@ -10,7 +10,8 @@ from holdfast.model.component import Declaration, Need, Offer, Peer
 from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, EdgeOptions, Host, Layer, Promises, Spec
+from holdfast.model.promises import Durability, Promises
+from holdfast.model.spec import EdgeOptions, Host, Layer, Spec
 from holdfast.model.ssh import Ssh
 from holdfast.model.terms import Terms
 

@@ -8,7 +8,8 @@ from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value_mark
 from holdfast.model.probes import Output, Probe, Reading, State, command
-from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec
+from holdfast.model.promises import Durability, Promises
+from holdfast.model.spec import Host, Layer, Options, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
 from holdfast.model.ssh import Ssh
 from holdfast.model.task import Task, until_role_left

@@ -74,7 +74,7 @@ def test_the_document_says_what_the_model_says_of_two_servers(name: str) -> None
         ("usual", "None"),
         ("galera", "None"),
         ("lossy", "Possibly the last commits"),
-        ("local files", "Possibly files in no backup yet"),
+        ("local files", "Possibly files not yet backed up"),
         ("one database", "None, if the disks survive"),
     ],
 )
@@ -176,7 +176,7 @@ def plan_of_move(name: str, answers: str = "") -> str:
 
 
 def test_the_document_has_the_outage_of_the_move() -> None:
-    assert "for about 29 minutes" in document("galera", "{software: wordpress, data: 1 GB, origin: web space}")
+    assert "of about 29 minutes" in document("galera", "{software: wordpress, data: 1 GB, origin: web space}")
 
 
 def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None:

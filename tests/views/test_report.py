@@ -78,7 +78,7 @@ def test_json_holds_all_of_a_proof(name: str) -> None:
 
 def test_verdicts_and_counts() -> None:
     assert headline(kept()) == "Every promise was kept in 2 drills"
-    assert headline(proof()) == "1 broken, 1 unknown, 2 kept, of 4 drills"
+    assert headline(proof()) == "1 broken, 1 unknown, 2 kept, out of 4 drills"
     assert headline(EMPTY) == "No drill was run"
     assert summarize_proof(kept()) == "no violation in 2 drills, 67,210 acknowledged writes, 2 faults, seed 42"
     # A fault without evidence is none; broken promises, broken rules and violated invariants are all violations.
@@ -231,7 +231,7 @@ def test_a_summary_tells_what_was_lost_and_what_broke() -> None:
 
 
 def test_a_summary_says_how_large_an_allowed_loss_was() -> None:
-    text = "5 of 485 acknowledged keys are gone, the latest 1.645 s after one had begun (allowed: 3.5 s)."
+    text = "5 of 485 acknowledged keys are gone, the latest 1.645 s after a failure began (allowed: 3.5 s)."
     found = (CheckResult("cache: cache lost", Verdict.KEPT, text),)
     drill = replace(split(), checks=found)
     assert f"allowed: {text}" in printed(drill_summary_lines(drill), 140)

@@ -184,7 +184,7 @@ def test_the_same_change_is_listed_once_unless_its_lines_or_its_effect_differ() 
     assert (
         "~ store@a, store@b ~ file /x [restart] -port: [1] +port: [2] "
         "~ store@c ~ file /x [failover] -port: [1] +port: [2] "
-        "~ store@d ~ file /x [restart] -port: [1] +port: [3] Folded: holdfast plan --diff"
+        "~ store@d ~ file /x [restart] -port: [1] +port: [3] Diffs are shortened: holdfast plan --diff"
     ) in page
 
 

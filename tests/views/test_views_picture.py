@@ -18,7 +18,7 @@ def test_topology_as_text() -> None:
     design = make("ab", zones=2)
     assert topology_text(design) == (
         f"toy: 10 members on 2 hosts in 2 zones (design {design.name})\n"
-        "promised: writes back within 30 s, no loss of acknowledged writes (maximum availability)\n"
+        "promised: writes resume within 30 s, no loss of acknowledged writes (maximum availability)\n"
         "\n"
         "clients ──▶ 10.0.0.100 (floating) ──▶ door on a, b\n"
         "\n"

@@ -179,7 +179,7 @@ def test_an_rsa_key_that_was_seen_before_is_still_good(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("config", "login", "why"),
     [
-        ("", "port: 2222", "leads to port 22 of its sshd, and the firewall opens only 2222"),
+        ("", "port: 2222", "reach sshd on port 22, but the firewall opens only port 2222"),
         ("ProxyCommand echo shut for today >&2", "", r"a \(db1\): cannot connect through .*: shut for today"),
         ("Port many", "", "config cannot be read"),
     ],

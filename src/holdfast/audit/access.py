@@ -147,7 +147,7 @@ def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | Incomp
     keys = {
         key.fingerprint for host_facts in facts.values() for account in host_facts.accounts for key in account.keys
     }
-    yield Check(SECRETS_CHECK, f"{file_count} files of the design, and private keys elsewhere")
+    yield Check(SECRETS_CHECK, f"{file_count} files that Holdfast manages, and private keys elsewhere")
     yield Check(ACCOUNTS_CHECK, f"users who may log in: {len(users)}, different keys: {len(keys)}")
     yield Check(SSH_CHECK, f"the effective settings on {len(facts)} servers")
     for host, host_facts in facts.items():

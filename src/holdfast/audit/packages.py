@@ -108,7 +108,7 @@ def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[s
 def summarize_checks(
     facts: Mapping[str, AuditFacts], lists: VulnerabilityLists, now: datetime
 ) -> Iterator[Check | IncompleteCheck]:
-    """Yield the scope of each check, and an `IncompleteCheck` for each list that is missing or outdated."""
+    """Yield what each check covered, and an `IncompleteCheck` for each list that is missing or outdated."""
     package_count = sum(len(host_facts.packages) for host_facts in facts.values())
     unfixed_names = {
         vulnerability.name

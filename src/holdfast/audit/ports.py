@@ -155,7 +155,8 @@ def find_unscanned_hosts(design: Design, accepted: Iterable[Target], hosts: Iter
     reached_addresses = {address for address, _ in accepted}
     scanned_addresses = {host.name: host.external_address for host in map(design.spec.host, hosts)}
     reason = (
-        "this computer reaches no port at {}, so the host was not scanned from outside; is its public address set?"
+        "this computer cannot reach any port at {}, so the host was not scanned from outside; "
+        "is its public address set?"
     )
     return {
         host: reason.format(address)
@@ -232,6 +233,8 @@ def summarize_checks(scan: PortScan, scan_errors: Mapping[str, str]) -> Iterable
         len(targets) for source, targets in scan.attempts.items() if source in scan.accepted and source != OUTSIDE
     )
     outside_count = len(scan.attempts[OUTSIDE])
-    scope = f"{outside_count} ports tried from outside, {internal_count} between servers, and every listener"
+    scope = (
+        f"{outside_count} ports tried from outside, {internal_count} between servers; all listening sockets checked"
+    )
     yield Check(CHECK_NAME, scope)
     yield from (IncompleteCheck(CHECK_NAME, reason, (host,)) for host, reason in scan_errors.items())

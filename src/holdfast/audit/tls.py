@@ -177,7 +177,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
 def summarize_checks(handshakes: Iterable[Handshake]) -> Iterable[Check | IncompleteCheck]:
     """Yield the number of endpoints checked, and an `IncompleteCheck` for each one that did not respond."""
     results = tuple(handshakes)
-    yield Check(CHECK_NAME, f"{len(results)} public names and ports: versions, chain, expiry")
+    yield Check(CHECK_NAME, f"{len(results)} public endpoints: TLS versions, trust chain, expiry")
     for handshake in results:
         if handshake.error:
             reason = f"{handshake.endpoint.name}:{handshake.endpoint.port} does not answer: {handshake.error}"

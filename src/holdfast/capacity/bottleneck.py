@@ -53,7 +53,7 @@ _UNKNOWN = Bottleneck(
 def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     if step.generator_cpu_share >= GENERATOR_LIMIT:
         yield Bottleneck(
-            "this computer, which generates the load: the cluster can do more",
+            "this computer, which generates the load; the cluster could serve more requests",
             (f"generating the load takes {step.generator_cpu_share:.0%} of a processor here",),
             "start holdfast drill load from a faster computer",
         )
@@ -79,7 +79,7 @@ def _database_wait_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottlene
     """Yield a bottleneck if the sessions that run the dominant statement are waiting, for example for a lock."""
     activity = _dominant_activity(usages)
     if activity and activity.waits_for:
-        evidence = f"{activity.sessions:.1f} sessions at a time wait for {activity.waits_for}"
+        evidence = f"on average, {activity.sessions:.1f} sessions are waiting for {activity.waits_for}"
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", (evidence,), _SLOW_STATEMENT_REMEDY)
 
 
@@ -111,7 +111,7 @@ def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
             f"{usage.host}: {usage.busy_share:.0%} busy, processes wait {usage.cpu_wait_share:.0%} of the time"
             for usage in saturated_usages
         ),
-        f"busiest units, with the processors that each uses: {top_units}",
+        f"busiest systemd units, and how many processors each uses: {top_units}",
     ]
     if steal_times := [
         f"{usage.host} {usage.stolen_share:.0%}"
@@ -121,7 +121,7 @@ def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(steal_times)}")
     activity = _dominant_activity(saturated_usages)
     if activity and not activity.waits_for:
-        evidence.insert(0, f"{activity.sessions:.1f} sessions at a time execute this statement")
+        evidence.insert(0, f"on average, {activity.sessions:.1f} sessions are executing this statement")
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW_STATEMENT_REMEDY)
     hosts = ", ".join(usage.host for usage in saturated_usages)
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")

@@ -60,7 +60,11 @@ class Visitors:
                     f"GET {page} returns no page, so nothing can be measured: {result.reason} "
                     "(choose another page with --page)"
                 )
-        return "pages, and one order in ten requests" if self._places_orders else f"GET {', '.join(self._pages)}"
+        return (
+            "page views, with an order as every tenth request"
+            if self._places_orders
+            else f"GET {', '.join(self._pages)}"
+        )
 
     async def wait_until_served(self) -> None:
         """Wait until `SETTLED_STREAK` consecutive requests are served in time. Raises LoadError on timeout."""

@@ -33,7 +33,7 @@ def holdfast(
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Print the version.")
     ] = False,
 ) -> None:
-    """High availability for ordinary Debian servers: one file in, a running stack out, and a measured proof."""
+    """High availability for ordinary Debian servers: describe a cluster in one file, set it up, and test it."""
 
 
 def main() -> None:

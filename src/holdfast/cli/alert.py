@@ -12,7 +12,7 @@ from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 def alert_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Show the firing alerts, urgent ones first, each with what to do."""
+    """Show the firing alerts and their remedies, urgent alerts first."""
     cluster = open_cluster(file, without=without)
     alerts = asyncio.run(cluster.alerts())
     data = {"cluster": cluster.design.spec.name, "alerts": [alert.as_json() for alert in alerts]}

@@ -19,11 +19,18 @@ FilesOption = Annotated[
     list[str] | None,
     typer.Option(
         "--files",
-        help="The old site's uploads: a folder, a tar or a zip archive. With --from: each [FOLDER=]PATH there.",
+        help="The old site's uploads: a folder, or a tar or zip archive. "
+        "With --from: a folder on the old server, as [FOLDER=]PATH; repeatable.",
     ),
 ]
 DeadlineOption = Annotated[
-    float, typer.Option("--deadline", min=0.1, max=45, help="Seconds of pause after which the old site reopens.")
+    float,
+    typer.Option(
+        "--deadline",
+        min=0.1,
+        max=45,
+        help="Reopen the old site if the cutover pauses it for longer than this many seconds.",
+    ),
 ]
 
 
@@ -31,21 +38,29 @@ def app_import(
     dump: DumpArgument = None,
     files: FilesOption = None,
     into: Annotated[
-        str, typer.Option("--into", help="The application's folder for --files, if it has several.")
+        str, typer.Option("--into", help="The application's folder that receives --files, if it has several.")
     ] = "",
     old_server: Annotated[
-        str, typer.Option("--from", help="Follow [USER@]HOST[:PORT], or a cluster by its file.")
+        str,
+        typer.Option(
+            "--from",
+            help="Start a live import from [USER@]HOST[:PORT], or from another cluster, given its cluster file.",
+        ),
     ] = "",
     database: Annotated[str, typer.Option("--database", help="The database on that server, if it has several.")] = "",
     site: Annotated[str, typer.Option("--site", help="The old site's URL, if it is not on port 443 or 80.")] = "",
-    cutover: Annotated[bool, typer.Option("--cutover", help="Take over from the server that is followed.")] = False,
+    cutover: Annotated[
+        bool, typer.Option("--cutover", help="Finish the live import: take over from the old server.")
+    ] = False,
     deadline_s: DeadlineOption = 30.0,
-    abort: Annotated[bool, typer.Option("--abort", help="Stop following, and undo all changes.")] = False,
+    abort: Annotated[bool, typer.Option("--abort", help="Cancel the live import, and undo all its changes.")] = False,
     app: AppOption = "",
     replace: Annotated[bool, typer.Option("--replace", help="Overwrite the existing data, which is lost.")] = False,
     plan: Annotated[
         bool,
-        typer.Option("--plan", help="Only print the steps and load the dump as a trial, or check the old server."),
+        typer.Option(
+            "--plan", help="Only print the steps and test-load the dump. With --from: only check the old server."
+        ),
     ] = False,
     without: WithoutOption = None,
     file: FileOption = CLUSTER_FILE,
@@ -56,12 +71,13 @@ def app_import(
     It first reads the whole dump, shows its contents, and asks for confirmation. It counts the rows and files that
     arrive. An application with the option `closed_until_import` is then opened to visitors.
 
-    With --from, the site stays online: the cluster follows its server, until --cutover takes over within seconds.
+    With --from, the import is live: the old site stays online while the cluster replicates its data. --cutover then
+    switches to the cluster within seconds.
     """
     if sum(map(bool, (dump, old_server, cutover, abort))) > 1:
         raise UsageError("give only one of DUMP, --from, --cutover and --abort")
     if (cutover or abort) and (files or into or replace or plan):
-        raise UsageError("--files, --into, --replace and --plan do not go with --cutover or --abort")
+        raise UsageError("--files, --into, --replace and --plan cannot be combined with --cutover or --abort")
     if not old_server and (database or site or len(files or ()) > 1):
         raise UsageError("--database, --site and a second --files need --from")
     if without and not (cutover or abort):

@@ -36,7 +36,7 @@ def app_maintenance(
     Visitors get the page with status 503. The application, its workers and its jobs go on running.
     """
     if position is Position.OFF and (message or page_file):
-        raise UsageError("--message and --page go with `on`")
+        raise UsageError("--message and --page can only be used with `on`")
     if message and page_file:
         raise UsageError("give either --message or --page")
     if position is Position.OFF:

@@ -24,25 +24,31 @@ def app_move(
         typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS. Without any, a lab's machines are used."),
     ] = None,
     source: Annotated[
-        str, typer.Option("--from", help="Follow the running site at [USER@]HOST[:PORT]:/PATH, without a dump.")
+        str, typer.Option("--from", help="Replicate the running site at [USER@]HOST[:PORT]:/PATH, without a dump.")
     ] = "",
     vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
     url: Annotated[str, typer.Option("--url", help="The site's new address, if it changes.")] = "",
-    acme: Annotated[str, typer.Option("--acme", help="Your mail address for Let's Encrypt; accepts its terms.")] = "",
+    acme: Annotated[
+        str, typer.Option("--acme", help="Your mail address for Let's Encrypt. By giving it, you accept their terms.")
+    ] = "",
     mail: Annotated[str, typer.Option("--mail", help="The SMTP server of your mail service: NAME[:PORT].")] = "",
     mail_user: Annotated[str, typer.Option("--mail-user", help="The SMTP login; prompts for the password.")] = "",
-    mail_sender: Annotated[str, typer.Option("--mail-sender", help="The sender, if it is not --mail-user.")] = "",
-    mail_ca: Annotated[str, typer.Option("--mail-ca", help="The CA certificate of a mail server of your own.")] = "",
+    mail_sender: Annotated[
+        str, typer.Option("--mail-sender", help="The sender's address. Defaults to --mail-user.")
+    ] = "",
+    mail_ca: Annotated[
+        str, typer.Option("--mail-ca", help="The CA certificate, if you run your own mail server.")
+    ] = "",
     rehearse: Annotated[
         bool, typer.Option("--rehearse", help="Keep WordPress's cron off until a final import with --replace.")
     ] = False,
     replace_data: Annotated[
-        bool, typer.Option("--replace", help="Import again; the cluster's data is lost.")
+        bool, typer.Option("--replace", help="Import again, overwriting the site's data in the cluster.")
     ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
-    """Move a WordPress site in: write the cluster file and a copy of the code, check, apply, and import.
+    """Move a WordPress site into a cluster: copy its code, write and apply the cluster file, and import its data.
 
     The site's old address is replaced in the database. The site opens to visitors only after a full import. The old
     folder is not changed. The command asks before it changes a server. If it stops, run it again to continue; servers
@@ -59,20 +65,20 @@ def app_move(
         addresses.insert(0, dump)
     options = MoveOptions(parse_servers(addresses, vip, standby=()), new_host, acme, mail_section, rehearse)
     if source and (rehearse or replace_data):
-        raise UsageError("--rehearse and --replace need a dump instead of --from")
+        raise UsageError("--rehearse and --replace work only with a dump, not with --from")
     if source:
         follow_site(file, folder, source, options, yes)
     elif dump:
         move_site(file, folder, Path(dump), options, replace_data, yes)
     else:
-        raise UsageError("give a DUMP of the old site's database, or its server with --from")
+        raise UsageError("specify either a DUMP of the old site's database, or the old server with --from")
 
 
 def _parse_mail_options(server: str, sender: str, smtp_options: Mapping[str, str]) -> dict[str, str]:
     """Return the `mail` section of the cluster file, or {} if ``server`` is empty. Raises UsageError."""
     if not server:
         if sender or any(smtp_options.values()):
-            raise UsageError("the mail service is missing: add --mail smtp.example.org")
+            raise UsageError("no mail server was specified: add --mail smtp.example.org")
         return {}
     if "@" not in sender:
         raise UsageError("the sender's address is missing: add --mail-sender web@example.org")

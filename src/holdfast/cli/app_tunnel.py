@@ -28,7 +28,7 @@ def app_tunnel(
     """
     if what not in URL_VARIABLES:
         raise UsageError(
-            f"{what!r} is neither database nor cache. If it is a program that reads DATABASE_URL or DB_HOST: "
+            f"{what!r} is neither database nor cache. To run a program that reads DATABASE_URL or DB_HOST, use "
             f"holdfast app tunnel database -- {what}. For other clients, see docs/how-to/another-app.md"
         )
     cluster = open_cluster(file)

@@ -43,7 +43,7 @@ def backup_list(
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Check that every repository has a sound backup and receives new WAL or binlog. Exit code 3 if not.
+    """Check that every repository has a usable backup and receives new WAL or binlog. Exit code 3 if not.
 
     Using a server's keys, it also tries to delete a test file in each off-site storage, and warns if that succeeds.
     """

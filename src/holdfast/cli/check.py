@@ -21,9 +21,9 @@ from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 def check(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
-    show_all: Annotated[bool, typer.Option("--explain", help="Show every setting with its default.")] = False,
+    show_all: Annotated[bool, typer.Option("--explain", help="Show all settings, including defaults.")] = False,
     failures: Annotated[
-        bool, typer.Option("--failures", help="Show the cost of single and double failures.")
+        bool, typer.Option("--failures", help="Show the outages and data loss that single and double failures cause.")
     ] = False,
 ) -> None:
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""

@@ -15,15 +15,15 @@ from holdfast.workflows.go_live import collect_facts
 
 def check_go_live(
     skip: Annotated[
-        list[str] | None, typer.Option("--skip", help="An item that you choose to do without. May be repeated.")
+        list[str] | None, typer.Option("--skip", help="A checklist item to skip. May be repeated.")
     ] = None,
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Check the cluster file and the running cluster against the checklist for going live. No server is changed.
 
-    The exit code is 3 if any item is open, and otherwise 5 if any could not be checked. You must check the items
-    marked manual yourself.
+    The exit code is 3 if any item is open (not done yet), and otherwise 5 if any could not be checked. Items marked
+    "manual" are for you to check.
     """
     names = [item.name for item in ITEMS]
     if unknown_names := [name for name in skip or () if name not in names]:

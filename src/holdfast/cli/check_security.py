@@ -17,7 +17,7 @@ def check_security(
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
-    """Audit the cluster's security, and write the report: Markdown, one HTML page, JSON.
+    """Audit the cluster's security, and write a report as Markdown, HTML and JSON.
 
     It tries every port from this computer and between the servers, and compares the open ones with the design. It
     looks for known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS

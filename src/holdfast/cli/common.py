@@ -14,12 +14,12 @@ from rich.console import RenderableType
 from holdfast.model.errors import Exit, KnownError, UsageError
 from holdfast.views.terminal import print_error, say, show, stderr_console
 
-_FILE_HELP = "The cluster file; - is standard input."
+_FILE_HELP = "The cluster file, or - for standard input."
 FileOption = Annotated[Path, typer.Option("--file", "-f", envvar="HOLDFAST_FILE", help=_FILE_HELP, show_default=True)]
 _APP_HELP = "The application, when the file has several."
 AppOption = Annotated[str, typer.Option("--app", help=_APP_HELP, show_default=False)]
 TimeoutOption = Annotated[
-    float, typer.Option("--timeout", min=1, help="Seconds a changed member may stay unhealthy without progress.")
+    float, typer.Option("--timeout", min=1, help="Seconds to wait for an unhealthy member that makes no progress.")
 ]
 WithoutOption = Annotated[list[str] | None, typer.Option("--without", help="Skip this host. May be repeated.")]
 ListsOption = Annotated[
@@ -32,7 +32,7 @@ TakeOverOption = Annotated[
 ]
 SkipPreflightOption = Annotated[
     bool,
-    typer.Option("--skip-preflight", help="Do not examine new servers. Use this if one is wrongly refused."),
+    typer.Option("--skip-preflight", help="Skip the checks of new servers, if they reject a suitable one."),
 ]
 SeedOption = Annotated[
     int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")
@@ -80,7 +80,7 @@ OutputOption = Annotated[
         "--output", "-o", callback=_remember_format, is_eager=True, help="Text for people or JSON for programs."
     ),
 ]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 def emit(output_format: Format, data: Mapping[str, Any], renderable: RenderableType) -> None:

@@ -24,7 +24,7 @@ MAX_LOG_LINES = 200_000
 
 
 def diagnose(
-    at: Annotated[str, typer.Option("--at", help="Explain a past outage instead: roughly when it happened.")] = "",
+    at: Annotated[str, typer.Option("--at", help="Explain a past outage that happened around this time.")] = "",
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,

@@ -22,7 +22,7 @@ EXIT_CODES = {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOW
 
 
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
-    """List the drills this cluster allows, the known incidents they reproduce, and what cannot be injected here."""
+    """List this cluster's drills, the known incidents that they reproduce, and the drills that it cannot run."""
     design = open_design(file)
     drill_scenarios, unsupported_drills = scenarios(design), unsupported_faults(design)
     lines = [f"{scenario.name:<30} {' '.join(scenario.codes):<8} {scenario.title}" for scenario in drill_scenarios]
@@ -38,7 +38,7 @@ def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TE
 
 
 def drill_run(
-    name: Annotated[str, typer.Argument(help="A drill of `holdfast drill list`.")],
+    name: Annotated[str, typer.Argument(help="The name of a drill, as shown by `holdfast drill list`.")],
     file: FileOption = CLUSTER_FILE,
     seed: SeedOption = None,
     output: OutputOption = Format.TEXT,
@@ -53,13 +53,13 @@ def drill_run(
 
 def drill_prove(
     file: FileOption = CLUSTER_FILE,
-    full: Annotated[bool, typer.Option("--full/--fast", help="Every drill, or the dozen that matter most.")] = False,
+    full: Annotated[bool, typer.Option("--full/--fast", help="Run all drills, or only the most important.")] = False,
     only: Annotated[list[str] | None, typer.Option("--only", help="Only these drills. May be repeated.")] = None,
     seed: SeedOption = None,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
-    """Run the standard suite of drills and write the report: Markdown, one HTML page, JUnit, JSON."""
+    """Run the standard suite of drills and write the report as Markdown, HTML, JUnit and JSON."""
     proof, folder = run_suite(file, full, only or (), choose_seed(seed), yes, shows_each_drill=output is Format.TEXT)
     emit(output, as_json(proof), proof_table_lines(proof))
     say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
@@ -73,7 +73,9 @@ def drill_load(
         list[str] | None,
         typer.Option("--page", help="A page that visitors read, such as /search?q=tea. May be repeated."),
     ] = None,
-    within_s: Annotated[float, typer.Option("--within", min=0.05, help="Seconds an answer may take.")] = 0.5,
+    within_s: Annotated[
+        float, typer.Option("--within", min=0.05, help="The longest acceptable response time, in seconds.")
+    ] = 0.5,
     failures: Annotated[
         bool, typer.Option("--failures", help="Repeat the measurement with each host down in turn.")
     ] = False,
@@ -83,20 +85,20 @@ def drill_load(
     ] = None,
     duration_s: Annotated[
         float | None,
-        typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {DEFAULT_DURATION_S:g} unless given."),
+        typer.Option("--for", min=1, help=f"Seconds to keep the load at --rate. Default: {DEFAULT_DURATION_S:g}."),
     ] = None,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
-    """Raise the number of visitors until they wait too long; report how many are served, and the bottleneck.
+    """Add simulated visitors until responses are too slow, then report the cluster's capacity and its bottleneck.
 
     The test stops as soon as responses are too slow. With --rate the load is constant, and the test continues even
     while a server dies or an apply runs. If the application is the sample shop, the visitors also place orders.
     """
     if rate_per_s and failures:
-        raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")
+        raise UsageError("--rate and --failures cannot be combined: with --rate, take a host down yourself")
     if duration_s and not rate_per_s:
-        raise UsageError("--for sets how long a rate is held, so it needs --rate")
+        raise UsageError("--for sets the duration of a test at a fixed rate, so it needs --rate")
     options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, duration_s or DEFAULT_DURATION_S)
     data, report = run_load_test(file, options, yes)
     emit(output, data, report)

@@ -12,7 +12,7 @@ from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.patch import PatchOptions, patch_hosts
 
 _PACKAGE_NAME = re.compile(r"[a-z0-9][a-z0-9+.-]+")
-_TIMEOUT_HELP = "Seconds to wait for a host to become healthy. Also limits how long apt may print nothing."
+_TIMEOUT_HELP = "Seconds to wait for a host to become healthy. apt is killed if it prints nothing for this long."
 _DESPITE_HELP = "Ignore the health of this application, even if it goes down. May be repeated."
 
 
@@ -37,8 +37,8 @@ def host_patch(
 ) -> None:
     """Install security updates, one host after the other.
 
-    Each host hands over its leading roles, installs the updates, and restarts its services or reboots. The next host
-    begins when the cluster is healthy again. If a host does not become healthy, the run stops.
+    Each host hands over any leader role to another host, installs the updates, and restarts its services or reboots.
+    The next host begins when the cluster is healthy again. If a host does not become healthy, the run stops.
     """
     names = tuple(packages or ())
     if sum((bool(names), all_updates, rollback)) > 1:

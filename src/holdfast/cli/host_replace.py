@@ -12,7 +12,9 @@ from holdfast.workflows.replace import rebuild_member, replace_hosts
 
 
 def host_replace(
-    hosts: Annotated[list[str], typer.Argument(help="The hosts to replace. Each new machine has the old address.")],
+    hosts: Annotated[
+        list[str], typer.Argument(help="The hosts to replace. Each new machine must have the old one's address.")
+    ],
     host_key: Annotated[
         list[str] | None,
         typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
@@ -39,7 +41,7 @@ def host_replace(
         raise UsageError(f"no host {unknown_hosts[0]} in {file}; known: {', '.join(host_names)}")
     if layer:
         if len(hosts) > 1 or host_key:
-            raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")
+            raise UsageError("--layer rebuilds the data on one existing server: name one host, and omit --host-key")
         rebuild_member(cluster, layer, hosts[0], yes)
         return
     replace_hosts(cluster, hosts, host_key or [], yes=yes, take_over=take_over, skip_preflight=skip_preflight)

@@ -42,7 +42,7 @@ def init(
         list[str] | None, typer.Option("--standby", help="A server at a second site. May be repeated.")
     ] = None,
     public: Annotated[
-        list[str] | None, typer.Option("--public", help="A public address; once for each server.")
+        list[str] | None, typer.Option("--public", help="A server's public address. Give it once for each server.")
     ] = None,
     subnet: Annotated[str, typer.Option("--network", help="The servers' subnet, if it is not a /24.")] = "",
     answers: Annotated[
@@ -68,13 +68,13 @@ def init(
     and backup storage. It runs none of the project's code and changes none of its files. It exits with 7 if
     something in the project will not work on a cluster.
 
-    Without a project, or with --ask or answers, it asks what you need and recommends a design with its price. If
-    Holdfast does not fit, it says why and exits with 7. Your answers are kept in answers.yaml. A cluster file that
-    you have edited or applied is never overwritten.
+    Without a project, or with --ask, --answer or --answers, it asks what you need and recommends a design with its
+    price. If Holdfast does not suit your needs, it says why and exits with 7. Your answers are kept in answers.yaml.
+    A cluster file that you have edited or applied is never overwritten.
     """
     wants_planner = answers or answer or ask
     if wants_planner and (compose or kind or domain or backup):
-        raise UsageError("--compose, --kind, --domain and --backup are for a project, and take no answers")
+        raise UsageError("--compose, --kind, --domain and --backup cannot be used with --ask, --answer or --answers")
     project = None
     # Answers saved by an earlier run take precedence over a project in the folder, unless --kind is given.
     if not (compose or wants_planner) and (kind or not (file.parent / ANSWERS_FILE).exists()):
@@ -85,9 +85,7 @@ def init(
         if not servers and sys.stdin.isatty():
             servers, vip, domain, backup = _ask_for_destination(vip, domain, backup)
     elif domain or backup:
-        raise UsageError(
-            f"--domain and --backup need a project, and {file.resolve().parent} has none that init knows"
-        )
+        raise UsageError(f"--domain and --backup need a project, but init recognises none in {file.resolve().parent}")
     given_servers = _with_network_options(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
     with _as_usage_error("--domain"):
         domain = check_app_domain(domain) if domain else ""

@@ -27,12 +27,14 @@ NamesArgument = Annotated[list[str], typer.Argument(help="The names of hosts in 
 
 def lab_up(
     file: FileOption = CLUSTER_FILE,
-    bare: Annotated[bool, typer.Option("--bare", help="Start with base packages; apply adds the rest.")] = False,
+    bare: Annotated[
+        bool, typer.Option("--bare", help="Do not preinstall the cluster's packages; holdfast apply installs them.")
+    ] = False,
     network: Annotated[
         Topology | None, typer.Option("--network", help="Simulate the network of this kind of provider.")
     ] = None,
     disk_gb: Annotated[
-        int, typer.Option("--disk-gb", min=2, max=16000, help="The disk size of new machines; others keep theirs.")
+        int, typer.Option("--disk-gb", min=2, max=16000, help="Disk size; existing machines are not resized.")
     ] = DEFAULT_SIZE_GB,
 ) -> None:
     """Create and start one Debian machine for each host. Existing machines are kept."""
@@ -45,7 +47,7 @@ def lab_up(
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
     if lab.plan.simulates_provider:
-        say("Next: holdfast lab outside, and there holdfast apply")
+        say("Next: holdfast lab outside, then holdfast apply in the shell that it opens")
     else:
         say("Next: holdfast apply")
 
@@ -57,10 +59,10 @@ def lab_copy(
     ] = IPv4Network("10.77.0.0/24"),
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Write a copy of the cluster file for a lab beside production.
+    """Write a copy of the production cluster file that is safe to run in a lab.
 
-    The copy has other addresses, keeps its backups on its own machines, alerts nobody, and asks for no public
-    certificate. It has no data and no secrets of production.
+    The copy has different addresses, keeps its backups on its own machines, alerts nobody, and asks for no public
+    certificate. Production's data and secrets are not copied.
     """
     rewritten_file, target = rewrite_for_lab(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
     if any(folder.glob("*")) and not is_lab_copy(target):
@@ -73,7 +75,7 @@ def lab_copy(
 
 
 def lab_down(file: FileOption = CLUSTER_FILE) -> None:
-    """Remove every machine of the lab, and set its secrets and releases aside. Reports and the image cache stay.
+    """Remove every machine of the lab, and archive its secrets and releases. Reports and cached images are kept.
 
     The state of real servers is never touched.
     """
@@ -121,7 +123,7 @@ def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
 
 
 def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
-    """Cut the power of machines at the same moment: like real ones, they lose what they have not flushed to disk."""
+    """Cut the power to the machines simultaneously. As on real servers, data not yet flushed to disk is lost."""
     lab_of(file, open_design(file)).power_off(*names)
     say(f"{_join_with_verb(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
 

@@ -23,7 +23,7 @@ def lab_demo(
     output: OutputOption = Format.TEXT,
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
 ) -> None:
-    """Make the lab, apply the cluster, cut the leader's power while clients shop, and count what they lost.
+    """Set up the cluster in a lab, cut the leader's power while clients place orders, and count lost orders.
 
     In an empty folder it first writes the example: a cluster file and a small shop.
     """

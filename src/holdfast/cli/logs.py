@@ -25,8 +25,8 @@ SERVICE_FILE = re.compile(r"/etc/systemd/system/([^/@]+\.service)")
 
 
 def logs(
-    words: Annotated[list[str] | None, typer.Argument(help="Words that must all be in a line.")] = None,
-    follow: Annotated[bool, typer.Option("--follow", help="Follow new lines.")] = False,
+    words: Annotated[list[str] | None, typer.Argument(help="Only lines that contain all of these words.")] = None,
+    follow: Annotated[bool, typer.Option("--follow", help="Keep printing new lines as they arrive.")] = False,
     app: Annotated[
         str, typer.Option("--app", "--layer", help="Only lines of this application, layer or component.")
     ] = "",
@@ -34,7 +34,7 @@ def logs(
     unit: Annotated[list[str] | None, typer.Option("--unit", help="Only lines of this systemd unit.")] = None,
     level: Annotated[str, typer.Option("--level", help="Minimum severity: error, warning, …")] = "debug",
     since: Annotated[str, typer.Option("--since", help="Start: a time, or an age such as 90s, 15m or 3d.")] = "",
-    until: Annotated[str, typer.Option("--until", help="End, written like --since.")] = "",
+    until: Annotated[str, typer.Option("--until", help="End, in the same format as --since.")] = "",
     lines: Annotated[
         int, typer.Option("--lines", "-n", min=1, help="Show at most this many of the newest lines.")
     ] = 100,
@@ -42,9 +42,10 @@ def logs(
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
-    """Show the newest log lines of all hosts that meet every condition, the oldest first.
+    """Search the logs of all hosts, and show the most recent matching lines in chronological order.
 
-    Only whole words match. A word in lower case also matches upper case. Several words in quotes match as a phrase.
+    A line must pass every filter. Only whole words match. A word in lower case also matches upper case. Several words
+    in quotes match as a phrase.
     """
     design, now = open_design(file), datetime.now().astimezone()
     if level not in LEVELS:

@@ -19,7 +19,7 @@ from holdfast.views.text import counted, join_names
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.mail import act_on_mails, ask_relays, find_mails, select_for_retry
 
-IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only these mails, as `mail list` names them.")]
+IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only the mails with these IDs; see `mail list`.")]
 AppFilterOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
 HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that the sending limit holds back.")]
 
@@ -29,7 +29,7 @@ def mail_test(
     file: FileOption = CLUSTER_FILE,
     without: WithoutOption = None,
 ) -> None:
-    """Send a test mail from each host of an application, and show what the mail service answers."""
+    """Send a test mail from each application host, and show the mail service's response."""
     cluster = open_cluster(file, without=without)
     if not re.fullmatch(ADDRESS, address):
         raise UsageError(f"{address!r} is not a mail address such as me@example.org")
@@ -72,7 +72,7 @@ def mail_list(
 
 
 def mail_show(
-    name: Annotated[str, typer.Argument(metavar="ID", help="The mail, as `mail list` names it.")],
+    name: Annotated[str, typer.Argument(metavar="ID", help="The mail's ID; see `mail list`.")],
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
@@ -91,7 +91,7 @@ def mail_retry(
     file: FileOption = CLUSTER_FILE,
     without: WithoutOption = None,
 ) -> None:
-    """Send mail again that is waiting or was refused.
+    """Try again to send waiting and refused mail.
 
     Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
     """

@@ -22,9 +22,9 @@ def plan(
     save: Annotated[Path | None, typer.Option("--out", help="Save the plan to this file, for a later apply.")] = None,
     diffs: Annotated[
         bool | None,
-        typer.Option("--diff/--no-diff", help="Show all changes inside files, or none. By default, they are folded."),
+        typer.Option("--diff/--no-diff", help="Show file diffs in full, or hide them. Default: shortened diffs."),
     ] = None,
-    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Fold nothing: show every single part.")] = False,
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="List every change, with full diffs.")] = False,
     exit_code: Annotated[
         bool, typer.Option("--exit-code", help="Exit with 6 if there are changes, and with 0 if not.")
     ] = False,
@@ -44,10 +44,10 @@ def plan(
     if cluster_plan.unreachable:
         print_error("\n".join(cluster_plan.unreachable.values()))
         if save is not None:
-            print_error(f"{save} is not written: a plan needs every host to answer; skip a host with --without")
+            print_error(f"{save} was not written: a plan needs every host to answer; skip a host with --without")
         raise typer.Exit(Exit.DEGRADED)
     if save is not None:
         save.write_text(json.dumps(cluster_plan.as_json(), indent=1) + "\n")
-        say(f"saved; holdfast apply {save} makes exactly these changes or refuses")
+        say(f"saved; holdfast apply {save} will make exactly these changes, or refuse if the plan is out of date")
     if exit_code and not cluster_plan.is_empty:
         raise typer.Exit(Exit.DRIFT)

@@ -28,7 +28,7 @@ MissingOption = Annotated[
     typer.Option("--missing", help="Restore only missing files; overwrite nothing."),
 ]
 SurvivorOption = Annotated[
-    str, typer.Option("--survivor", help="Continue with the data of this host, and give up all other hosts.")
+    str, typer.Option("--survivor", help="Continue with only this host and its data; give up all others.")
 ]
 
 
@@ -58,7 +58,8 @@ def restore(
     missing: MissingOption = False,
     keep_release: KeepReleaseOption = False,
     without_undo: Annotated[
-        bool, typer.Option("--without-undo", help="Restore although the backups lack some of the present data.")
+        bool,
+        typer.Option("--without-undo", help="Restore even if some current data is in no backup and will be lost."),
     ] = False,
     survivor: SurvivorOption = "",
     source: FromOption = "",
@@ -74,7 +75,7 @@ def restore(
     """
     if survivor:
         if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):
-            raise UsageError("--survivor continues with all data of this host: it takes no target and no layer")
+            raise UsageError("--survivor keeps all data of that host: do not give a recovery target or a layer")
         continue_from_survivor(survivor, file, timeout_s, yes)
         return
     target = _parse_target(to, before_drop, latest, undo)

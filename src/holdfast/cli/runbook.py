@@ -19,7 +19,7 @@ def runbook(
 ) -> None:
     """Print what to do about a symptom, an alert or a warning. Without a topic, it prints the first steps.
 
-    These are the troubleshooting pages of the documentation. It needs no cluster file and no network.
+    The text comes from the documentation's troubleshooting pages. The command needs no cluster file and no network.
     """
     if html and topic:
         raise UsageError("--html prints the whole runbook: leave out the topic")

@@ -30,7 +30,7 @@ def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUST
     if not value.strip() or "\0" in value:
         raise UsageError(f"no value was given for {name}: nothing was changed")
     layer = _store_secret(file, app, name, value.rstrip("\r\n"))
-    say(f"{layer} gets {name}: {APPLY_HINT}")
+    say(f"{name} is set for {layer}: {APPLY_HINT}")
 
 
 def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
@@ -40,7 +40,7 @@ def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CL
     if name not in design.spec.secret_variables.get(layer, ()):
         raise UsageError(f"{layer} has no secret {name}: see holdfast secret list")
     _store_secret(file, app, name, "")
-    say(f"{layer} loses {name}: {APPLY_HINT}")
+    say(f"{name} is removed from {layer}: {APPLY_HINT}")
 
 
 def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -72,7 +72,7 @@ def secret_rotate(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
 ) -> None:
-    """Replace the generated passwords, all certificates, their CAs and the recovery key while the cluster serves.
+    """Replace the generated passwords, all certificates, their CAs and the recovery key in a running cluster.
 
     Every host must answer. After an interruption, run the command again from any computer. It lists the secrets that
     it cannot replace. If a laptop was stolen, first remove its key from `ssh.operators` and apply.

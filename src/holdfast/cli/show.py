@@ -40,15 +40,15 @@ STDOUT = Path("-")
 def show_config(
     folder: Annotated[Path, typer.Argument(help="A new or empty folder.")], file: FileOption = CLUSTER_FILE
 ) -> None:
-    """Write every config file of the design in plain form into a new or empty folder."""
+    """Write all of the cluster's configuration files into a new or empty folder, with placeholders for secrets."""
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
-        raise RunError(f"{folder} is not an empty folder: name an empty or a new one")
+        raise RunError(f"{folder} is not an empty folder: choose an empty or a new one")
     files = render_design(open_design(file))
     for name, text in files.items():
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    say(f"{len(files)} files in {folder}; secrets and certificates appear as @@names@@")
+    say(f"wrote {len(files)} files to {folder}; secrets and certificates appear as placeholders of the form @@name@@")
 
 
 def show_console(file: FileOption = CLUSTER_FILE) -> None:
@@ -74,14 +74,16 @@ async def _open_console(cluster: Cluster, consoles: Mapping[str, WebConsole]) ->
 
 
 def show_history(
-    run: Annotated[str, typer.Argument(help="Show this run with its plan.", show_default=False)] = "",
+    run: Annotated[
+        str, typer.Argument(help="The ID of a run; show only that run, with its plan.", show_default=False)
+    ] = "",
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
 ) -> None:
     """List what all operators did to the cluster, oldest first. The servers keep this history."""
     cluster = open_cluster(file)
     if cluster.vault.is_new:
-        say("this folder has no state of the cluster: if the cluster already runs, holdfast join gets its history")
+        say("this folder has no cluster state: if the cluster already runs, fetch its history with holdfast join")
     else:
         asyncio.run(_pull_runs(cluster))
     runs = past_runs(file)
@@ -113,7 +115,7 @@ def show_topology(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     svg: Annotated[Path | None, typer.Option("--svg", help="Write a picture to this file; - is stdout.")] = None,
-    live: Annotated[bool, typer.Option("--live", help="Colour the picture by the present state.")] = False,
+    live: Annotated[bool, typer.Option("--live", help="Colour the picture by current health.")] = False,
 ) -> None:
     """Draw hosts, members and who talks to whom."""
     if live and svg is None:
@@ -126,7 +128,7 @@ def show_topology(
             typer.echo(svg_text)
             return
         svg.write_text(svg_text)
-        say(f"drawn: {svg}")
+        say(f"wrote the picture to {svg}")
         return
     data = {
         "cluster": design.spec.name,

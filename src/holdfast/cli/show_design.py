@@ -31,9 +31,9 @@ def show_design(
     ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Write the design document: whether the cluster fits your needs, its servers and price, and what failures cost.
+    """Write the design document: the servers, their price, the effects of failures, and whether your needs are met.
 
-    It is derived from the cluster file and your answers. Write it again after each change.
+    It is derived from the cluster file and your answers to `init`. Run this command again after each change.
     """
     if out and out.suffix not in (HTML, MARKDOWN):
         raise UsageError(f"{out}: give a name that ends in {HTML} or {MARKDOWN}")

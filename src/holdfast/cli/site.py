@@ -14,7 +14,9 @@ from holdfast.workflows.site_switch import switch_site
 
 def site_switch(
     to: Annotated[str, typer.Argument(help="The site to put in charge.")],
-    lost: Annotated[str, typer.Option("--lost", help="The other site, if it is off: do not wait for its data.")] = "",
+    lost: Annotated[
+        str, typer.Option("--lost", help="Name the other site if it is off, to switch without waiting for its data.")
+    ] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.SITE_SWITCH_TIMEOUT_S,
@@ -29,4 +31,4 @@ def site_switch(
         raise UsageError(f"--lost must name the site that {to} takes over from: --lost {other_site}")
     is_other_site_lost = bool(lost)
     switch_site(cluster_of(file, design, timeout_s), to, is_other_site_lost, yes)
-    say(f"{to} is in charge; {other_site} follows by itself as soon as it can. Next: holdfast status")
+    say(f"{to} is in charge; {other_site} will become the standby as soon as it can. Next: holdfast status")

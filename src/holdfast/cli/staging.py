@@ -43,14 +43,14 @@ def staging_create(
 
 
 def staging_login(app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
-    """Print the address of the copy, and the user and password that its visitors need."""
+    """Print the address of the copy, and the user name and password needed to visit it."""
     cluster, layer, staging = open_staging(file, app)
     password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[StagingNames(layer).password_secret]
     show(f"https://{staging.domain}/  user {VISITOR_USER}, password {password}")
 
 
 def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
-    """Show how old the copy's data are, and which files of its code have changed."""
+    """Show when the copy was made, and which of its code files have changed since."""
     cluster, layer, staging = open_staging(file, app)
     member = Member(StagingNames(layer).member, staging.host)
     listing = asyncio.run(fetch_listing(cluster, layer, staging))
@@ -61,7 +61,7 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     change_data = [
         {"name": change.name, "kind": change.kind, "left_out": change.exclusion_reason} for change in changes
     ]
-    lines = [f"https://{staging.domain}/ on {staging.host}, with the data of {created_at.astimezone():%F %H:%M %Z}"]
+    lines = [f"https://{staging.domain}/ on {staging.host}, with data copied {created_at.astimezone():%F %H:%M %Z}"]
     if listing.obstacle:
         lines.append(f"the copy is stopped: {listing.obstacle}")
     lines += change_lines(changes) or ["its code has not changed since it was made or promoted"]
@@ -79,7 +79,7 @@ def staging_update(
         raise UsageError(f"{layer.name} is not a PHP site: run its own updater with holdfast staging run")
     if exit_code := asyncio.run(run_as_application(cluster, StagingNames(layer).member, argv)):
         raise typer.Exit(exit_code)
-    say(f"Try the copy. Next: holdfast {format_command(cluster.design.spec, layer, 'promote')}")
+    say(f"Test the copy. Next: holdfast {format_command(cluster.design.spec, layer, 'promote')}")
 
 
 def staging_run(
@@ -87,13 +87,13 @@ def staging_run(
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Run a command with the copy's files, environment and user. Holdfast passes on its output and exit code."""
+    """Run a command on the copy, as its user and in its environment. Holdfast passes on its output and exit code."""
     cluster, layer, _ = open_staging(file, app)
     raise typer.Exit(asyncio.run(run_as_application(cluster, StagingNames(layer).member, tuple(command))))
 
 
 def staging_promote(
-    paths: Annotated[list[str] | None, typer.Argument(help="Only these files or folders of the source.")] = None,
+    paths: Annotated[list[str] | None, typer.Argument(help="Promote only these source files or folders.")] = None,
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
@@ -101,7 +101,7 @@ def staging_promote(
 ) -> None:
     """Put the code that was changed on the copy into your source directory, and release that directory.
 
-    The copy's database and uploads stay where they are. Hidden files and links are left out.
+    The copy's database and uploads are not promoted. Neither are links and hidden files.
     """
     promote_staging(file, app, paths or (), yes, timeout_s)
 

@@ -10,7 +10,7 @@ AFTER_CTRL_C = {
     FIRST_STEPS: "nothing was changed on any server",
     LOOK: "nothing was changed",
     CHANGE: "holdfast status shows the cluster's state",
-    TRY_OUT: "holdfast lab status shows which machines are on, holdfast lab heal undoes injected faults",
+    TRY_OUT: "holdfast lab status shows which machines are on; holdfast lab heal undoes injected faults",
 }
 
 
@@ -38,7 +38,7 @@ VERBS = {
     ),
     "check": Verb(
         FIRST_STEPS,
-        "Check the cluster file. Subcommands check servers, drift, security and go-live.",
+        "Check the cluster file, or the servers, drift, security or readiness to go live.",
         (
             "holdfast check",
             "holdfast check --explain",
@@ -48,18 +48,18 @@ VERBS = {
     ),
     "check servers": Verb(
         LOOK,
-        "Whether new servers and their network are fit for the cluster.",
+        "Check that new servers and their network meet the cluster's requirements.",
         ("holdfast check servers", "holdfast check servers -o json"),
     ),
     "check drift": Verb(LOOK, "What was changed on the servers since the last apply.", ("holdfast check drift",)),
     "check security": Verb(
         LOOK,
-        "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
+        "Audit the cluster's vulnerabilities, open ports, logins and exposed secrets.",
         ("holdfast check security", "holdfast check security --lists /media/usb/lists    # without the internet"),
     ),
     "check go-live": Verb(
         LOOK,
-        "The checklist for going live: what is done, and what is still open.",
+        "The checklist for going live: what is done, and what remains to do.",
         ("holdfast check go-live", "holdfast check go-live --skip operators    # you work alone"),
     ),
     "plan": Verb(
@@ -103,7 +103,7 @@ VERBS = {
     "show": Verb(LOOK, "The design document, topology, configuration, history and web console."),
     "show design": Verb(
         FIRST_STEPS,
-        "Write the design document: servers, price, failures.",
+        "Write the design document: the servers, their price, and the effects of failures.",
         ("holdfast show design cluster.html", "holdfast show design | less"),
     ),
     "show topology": Verb(
@@ -117,7 +117,7 @@ VERBS = {
     ),
     "show config": Verb(
         FIRST_STEPS,
-        "Write every configuration file of the design in plain form.",
+        "Write all generated configuration files into a folder.",
         ("holdfast show config /tmp/files",),
     ),
     "show history": Verb(
@@ -133,24 +133,26 @@ VERBS = {
     "alert": Verb(LOOK, "List the firing alerts, or send a test alert."),
     "alert list": Verb(
         LOOK,
-        "The firing alerts, and what to do.",
+        "List the firing alerts, and what to do about them.",
         ("holdfast alert list", "holdfast alert list -o json"),
     ),
     "alert test": Verb(LOOK, "Send a test alert.", ("holdfast alert test",)),
-    "mail": Verb(LOOK, "Send a test mail, or see the mail that has not left its host."),
+    "mail": Verb(LOOK, "Send a test mail, or manage undelivered mail."),
     "mail test": Verb(LOOK, "Send a test mail from each host.", ("holdfast mail test me@example.org",)),
     "mail list": Verb(
         LOOK,
-        "The mail that is waiting, refused, held or caught.",
+        "List undelivered mail, and why it was not sent.",
         ("holdfast mail list", "holdfast mail list --app shop"),
     ),
     "mail show": Verb(LOOK, "Print a queued mail.", ("holdfast mail show 1xitWZ-0000000001f-3F9r",)),
-    "mail retry": Verb(CHANGE, "Send mail again.", ("holdfast mail retry", "holdfast mail retry --app shop --held")),
-    "mail drop": Verb(CHANGE, "Delete mail that has not left its host.", ("holdfast mail drop --app shop --held",)),
+    "mail retry": Verb(
+        CHANGE, "Retry undelivered mail.", ("holdfast mail retry", "holdfast mail retry --app shop --held")
+    ),
+    "mail drop": Verb(CHANGE, "Delete undelivered mail.", ("holdfast mail drop --app shop --held",)),
     "backup": Verb(LOOK, "List, check, take and test backups."),
     "backup list": Verb(
         LOOK,
-        "The period that each database can be restored to.",
+        "List the backups, and the time range that can be restored.",
         ("holdfast backup list", "holdfast backup list -o json"),
     ),
     "backup check": Verb(
@@ -159,21 +161,19 @@ VERBS = {
         ("holdfast backup check",),
     ),
     "backup run": Verb(CHANGE, "Take a full backup to every repository now.", ("holdfast backup run",)),
-    "backup prove": Verb(
-        CHANGE, "Test that a backup can be restored, beside production.", ("holdfast backup prove",)
-    ),
+    "backup prove": Verb(CHANGE, "Test a backup by restoring it to a temporary copy.", ("holdfast backup prove",)),
     "apply": Verb(
         CHANGE,
         "Make the servers match the cluster file.",
         (
             "holdfast apply",
-            "holdfast apply --without c    # c is broken and stays out",
+            "holdfast apply --without c    # skip the broken host c",
             "holdfast apply today.json     # a plan saved by plan --out",
         ),
     ),
     "release": Verb(
         CHANGE,
-        "Put a new release of the application live, host by host.",
+        "Deploy a new release of the application, host by host.",
         ("holdfast release", "holdfast release --app news", "holdfast release rollback --app news"),
     ),
     "release rollback": Verb(CHANGE, "Roll back to the previous release.", ("holdfast release rollback",)),
@@ -190,7 +190,7 @@ VERBS = {
     ),
     "app maintenance": Verb(
         CHANGE,
-        "Show visitors a maintenance page, or end that.",
+        "Turn the maintenance page on or off.",
         ('holdfast app maintenance on --message "Back at 14:00"', "holdfast app maintenance off --app blog"),
     ),
     "app tunnel": Verb(
@@ -213,7 +213,7 @@ VERBS = {
     ),
     "app move": Verb(
         CHANGE,
-        "Move a WordPress site in, from its folder and a dump or its server.",
+        "Migrate a WordPress site, using its folder and either a dump or the old server.",
         (
             "holdfast app move old old.sql.gz              # into a lab",
             "holdfast app move old old.sql.gz 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
@@ -229,7 +229,7 @@ VERBS = {
     "staging": Verb(CHANGE, "Try updates on a copy of an application that has the real data."),
     "staging create": Verb(
         CHANGE,
-        "Copy an application and its data, under another name.",
+        "Create a staging copy of an application and its data, under another domain.",
         ("holdfast staging create", "holdfast staging create --app blog --name try.example.org"),
     ),
     "staging login": Verb(LOOK, "The copy's address and password.", ("holdfast staging login",)),
@@ -285,7 +285,7 @@ VERBS = {
     "site": Verb(CHANGE, "Switch to the second site, or back to the first."),
     "site switch": Verb(
         CHANGE,
-        "Put a site in charge.",
+        "Make the given site the one that takes writes.",
         ("holdfast site switch south", "holdfast site switch south --lost north"),
     ),
     "restore": Verb(
@@ -300,7 +300,7 @@ VERBS = {
             "holdfast restore --layer app --to '2026-12-18 14:03:00' --missing   # files that were deleted",
         ),
     ),
-    "secret": Verb(CHANGE, "Applications' secrets, rotation, and the recovery key."),
+    "secret": Verb(CHANGE, "Manage applications' secrets, rotate keys, or print the recovery key."),
     "secret set": Verb(
         CHANGE,
         "Give an application a secret environment variable.",
@@ -310,7 +310,7 @@ VERBS = {
     "secret remove": Verb(CHANGE, "Remove a secret variable.", ("holdfast secret remove STRIPE_KEY",)),
     "secret rotate": Verb(
         CHANGE,
-        "Replace passwords, certificates and keys while the cluster serves.",
+        "Replace passwords, certificates and keys while the cluster stays online.",
         ("holdfast secret rotate", "holdfast secret rotate --keep-recovery-key -y    # in a CI job"),
     ),
     "secret recovery-key": Verb(
@@ -318,10 +318,10 @@ VERBS = {
     ),
     "join": Verb(
         CHANGE,
-        "Work on the cluster from this computer, or catch up with a colleague.",
+        "Fetch the cluster's state, on a new computer or after a colleague's change.",
         ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
     ),
-    "remove": Verb(CHANGE, "Take the cluster off its servers; the data stays.", ("holdfast remove",)),
+    "remove": Verb(CHANGE, "Uninstall the cluster from its servers, but keep the data.", ("holdfast remove",)),
     "lab": Verb(TRY_OUT, "Run a test machine for each host of the cluster file, on this computer."),
     "lab up": Verb(
         TRY_OUT,
@@ -332,7 +332,9 @@ VERBS = {
             "sudo holdfast lab up --network routed    # simulate a cloud's network; you are outside it",
         ),
     ),
-    "lab copy": Verb(TRY_OUT, "Copy the cluster file for a lab beside production.", ("holdfast lab copy ../trial",)),
+    "lab copy": Verb(
+        TRY_OUT, "Write a copy of a production cluster file, adapted for a lab.", ("holdfast lab copy ../trial",)
+    ),
     "lab down": Verb(TRY_OUT, "Remove the machines and every trace of them.", ("sudo holdfast lab down",)),
     "lab status": Verb(TRY_OUT, "Which machines are on.", ("sudo holdfast lab status",)),
     "lab shell": Verb(
@@ -346,7 +348,7 @@ VERBS = {
         ("sudo holdfast lab outside", "sudo holdfast lab outside -- holdfast apply"),
     ),
     "lab heal": Verb(TRY_OUT, "Undo every fault that a drill left active.", ("sudo holdfast lab heal",)),
-    "lab power": Verb(TRY_OUT, "The power switch of each machine."),
+    "lab power": Verb(TRY_OUT, "Switch machines off or on."),
     "lab power off": Verb(TRY_OUT, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
     "lab power on": Verb(TRY_OUT, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
     "lab demo": Verb(
@@ -354,11 +356,11 @@ VERBS = {
     ),
     "lab soak": Verb(
         TRY_OUT,
-        "Moved: the soak test is now a script for developers.",
+        "Obsolete: the soak test is now a script for developers.",
         ("holdfast lab soak",),
     ),
     "drill": Verb(TRY_OUT, "Put the cluster through failures or load, and count what clients lose."),
-    "drill list": Verb(TRY_OUT, "The drills this cluster allows.", ("holdfast drill list",)),
+    "drill list": Verb(TRY_OUT, "List the drills that can run on this cluster.", ("holdfast drill list",)),
     "drill run": Verb(
         TRY_OUT,
         "Run one drill.",

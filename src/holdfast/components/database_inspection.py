@@ -32,7 +32,7 @@ from holdfast.model.probes import Answer, Call
 SCRIPT_TIMEOUT_S = 6.0
 # Short lock waits are normal. A transaction that others wait for is a suspect once it is this old.
 BLOCKER_AGE_S = 5.0
-# Statements pile up if a few sessions run the same slow one, or if many run the same one at once.
+# A pile-up is reported if a few sessions run the same slow statement, or if many sessions run the same statement.
 SLOW_STATEMENT_S, FEW_SESSIONS, MANY_SESSIONS = 2.0, 3, 12
 NOTABLE_STATEMENT_S, LONG_TRANSACTION_S = 0.3, 60.0
 LARGE_TEMP_BYTES = 100 * 2**20
@@ -103,7 +103,7 @@ class DatabaseInspector:
 
     - ``engine``: the engine's name for display.
     - ``host_names``: the names of the cluster's hosts, by address.
-    - ``client_argv``: the command with which root on ``host`` runs a statement. Its last option takes the statement.
+    - ``client_argv``: the command that runs a statement as root on ``host``. Its last option takes the statement.
     - ``literal``: matches the literal values in a statement, which `redact_statement` hides.
     - ``describe_wait``: translates `Session.wait` into plain words.
     - ``replication_wait``: the result of ``describe_wait`` for a session that waits for replication.
@@ -136,7 +136,7 @@ class DatabaseInspector:
             return Observation(suspects=(Suspect(Strength.DECISIVE, summary, next_command=command),))
         if not samples or not rows["server"]:
             raise ValueError(errors[0] if errors else "the server does not answer")
-        # Examine the busiest sample, and the latest of equally busy ones.
+        # Examine the busiest sample. If several are equally busy, take the latest.
         sample = max(reversed(samples), key=lambda candidate: len(candidate.active))
         server, blockers = rows["server"][0], sample.find_blockers()
         clients = [session for session in sample.sessions.values() if session.client is not None]
@@ -327,7 +327,7 @@ class DatabaseInspector:
 
 
 def _parse_rows(stdout: str) -> tuple[Rows, list[_Sample]]:
-    """Return the fields of the lines that belong to no sample, by kind, and the samples."""
+    """Parse the script's output into the rows that belong to no sample (grouped by kind) and the samples."""
     rows, samples = defaultdict[str, list[Any]](list), list[_Sample]()
     for line in stdout.split("\n"):
         with suppress(ValueError, IndexError):

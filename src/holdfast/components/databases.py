@@ -9,7 +9,8 @@ from holdfast.model.finding import Finding
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, Layer, Problem, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Layer, Problem, Spec
 
 
 def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules: Rules) -> Rules:
@@ -23,7 +24,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
             *engine_rules.weaknesses(spec, layer),
         )
         if not spec.of_kind("backup"):
-            message = "the database has no backup: deleted data are lost on all of its servers"
+            message = "the database has no backup: data deleted by mistake cannot be recovered"
             findings += (Finding(message, f"layers.{layer.name}", "add `backup: {}` under `layers`"),)
         prefix = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(finding, message=prefix + finding.message) for finding in findings)
@@ -81,14 +82,16 @@ def _advise_own_layers(database: Layer) -> str:
 def _check_isolation(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
     message = _describe_missing_isolation(spec, database, engine_guarantees)
     if message and not getattr(database.options, "mutual_trust", False):
-        hint = f"{_advise_own_layers(database)} or `database: none`; or accept that with `mutual_trust: true`"
+        hint = f"{_advise_own_layers(database)} or `database: none`; or allow the sharing with `mutual_trust: true`"
         yield Problem(("layers", database.name), message, hint, on_key=True)
 
 
 def _find_isolation_weaknesses(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Finding]:
     if message := _describe_missing_isolation(spec, database, engine_guarantees):
         yield Finding(
-            message, f"layers.{database.name}", f"if the sites have different owners, {_advise_own_layers(database)}"
+            message,
+            f"layers.{database.name}",
+            f"if the applications have different owners, {_advise_own_layers(database)}",
         )
 
 

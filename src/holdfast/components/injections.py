@@ -82,8 +82,9 @@ def kill_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
 
 
 def restart_unit(host: str, unit: str) -> Injection:
-    """Restart a unit as an operator would. "Stopp" matches both "Stopping" and "Stopped" in the journal."""
+    """Restart a unit as an operator would."""
     inject = ("systemctl", "restart", "--no-block", unit)
+    # "Stopp" matches both "Stopping" and "Stopped" in the journal.
     return Injection(host, (inject,), (), (_journal_evidence(unit, "Stopp", f"{unit} was stopped for its restart"),))
 
 

@@ -52,7 +52,7 @@ def merge_instances(sites: Iterable[Instances]) -> Instances:
 
 
 def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
-    """Return the layers that a component serves. A sidecar serves all layers of the kind ``beside_kind``."""
+    """Return the layers that a component serves. If it has a ``beside_kind``, these are all layers of that kind."""
     if component.beside_kind:
         return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):

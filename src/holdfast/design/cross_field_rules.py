@@ -9,7 +9,7 @@ from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldProblem
 from holdfast.model.grouping import group_by_key
-from holdfast.model.spec import Durability
+from holdfast.model.promises import Durability
 
 Addresses = Mapping[str, str]
 

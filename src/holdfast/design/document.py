@@ -10,8 +10,7 @@ from pydantic import AfterValidator, ConfigDict, Discriminator, Field, PlainVali
 
 from holdfast.model.fields import DOMAIN, Address, FieldError, Section, matching, quote_input
 from holdfast.model.mail import MailService
-from holdfast.model.site_promises import SitePromises
-from holdfast.model.spec import Durability
+from holdfast.model.promises import Durability, SitePromises
 from holdfast.model.ssh_keys import parse_public_key
 
 CLUSTER_NAME = "[a-z][a-z0-9-]{0,30}"
@@ -55,7 +54,7 @@ def parse_network(value: Any) -> IPv4Network:
     if not 8 <= parsed.prefixlen <= 30:
         raise ValueError(f"must have a prefix from /8 to /30, not /{parsed.prefixlen}")
     if str(parsed) != value:
-        raise ValueError(f"must be written as the network itself: {parsed}")
+        raise ValueError(f"must be written in its standard form: {parsed}")
     return parsed
 
 
@@ -67,7 +66,7 @@ def _name_validator(pattern: str, max_length: int) -> AfterValidator:
             return value
         suggestion = re.sub("[^a-z0-9]+", "-", value.lower())[:max_length].strip("-")
         hint = f"write {suggestion}" if re.fullmatch(pattern, suggestion) else ""
-        rule = f"at most {max_length} of a-z, 0-9 and '-', beginning with a letter"
+        rule = f"at most {max_length} characters (a-z, 0-9 and '-'), beginning with a letter"
         raise FieldError(f"must be {rule}, not {quote_input(value)}", hint)
 
     return AfterValidator(check)
@@ -193,7 +192,8 @@ class SiteEntry(Section):
     """One of two sites. Each site runs every layer. A layer that names no host of a site runs on all hosts there."""
 
     standby: bool = Field(
-        default=False, description="The site begins as a copy of the other. Do not change this key after a switch."
+        default=False,
+        description="Whether this site begins as a copy of the other. Do not change this key after a site switch.",
     )
     network: Network | None = Field(
         default=None, examples=["10.78.0.0/24"], description="Network of the site's hosts. By default their /24."
@@ -251,7 +251,7 @@ class PromisesEntry(Section):
         json_schema_extra={"default": "availability"},
         description="What a commit waits for. `performance`: the leader's disk only, so a failover may lose the last "
         "commits. `availability`: one replica too, as long as there is one. `protection`: one replica always; "
-        "without one, writes stop. `check` warns if an engine has no such choice.",
+        "without one, writes stop. `check` warns if an engine ignores this setting.",
     )
     site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="Targets for the loss of a site.")
 
@@ -355,8 +355,8 @@ class Document(Section):
         default=None,
         ge=2,
         le=40,
-        description="Number of the standby site; by default the next one. Needed only when a removed site has left "
-        "off-site backups under that number: `plan` then says what to write.",
+        description="Number of the standby site; by default `site_number` + 1. Needed only when a removed site has "
+        "left off-site backups under that number: `plan` then says what to write.",
     )
     layers: dict[LayerName, LayerEntry] = Field(
         json_schema_extra={"minProperties": 1},

@@ -27,7 +27,8 @@ from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
 from holdfast.model.debian import Debian
 from holdfast.model.fields import quote_input
-from holdfast.model.spec import Durability, Host, Layer, Promises, Spec
+from holdfast.model.promises import Durability, Promises
+from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.ssh import Ssh
 
 # These values stand in for required keys that are missing or invalid, so that the rest can still be checked.
@@ -198,9 +199,9 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
     hint = did_you_mean(engine, catalog.engines[kind])
     if intended := catalog.find_engine(engine):
         if intended.kind == kind:
-            hint = f"the engine for that is {intended.name}: write {intended.name}"
+            hint = f"the matching engine is {intended.name}: write {intended.name}"
         else:
-            hint = f"it needs a layer of kind {intended.kind}; this layer can use {', '.join(catalog.engines[kind])}"
+            hint = f"it is for a layer of kind {intended.kind}; this layer can use {', '.join(catalog.engines[kind])}"
     yield FieldProblem(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
 
 

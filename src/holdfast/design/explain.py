@@ -20,8 +20,8 @@ from holdfast.design.document import (
     format_duration_option,
 )
 from holdfast.design.yamltext import Path
-from holdfast.model.site_promises import SitePromises
-from holdfast.model.spec import Promises, Spec
+from holdfast.model.promises import Promises, SitePromises
+from holdfast.model.spec import Spec
 
 
 @dataclass(frozen=True, slots=True)

@@ -113,7 +113,7 @@ def cost_of(design: Design, failure: Failure) -> Cost:
 
 
 def failure_findings(design: Design) -> Iterator[Finding]:
-    """Yield a finding for each single point of failure in one site, and one if a failover exceeds the `rto`.
+    """Yield a finding for each single point of failure in a site, and another if a failover exceeds the `rto`.
 
     The engines' own rules report particular weaknesses. This function simulates the loss of each host and zone,
     so it also finds weaknesses for which no engine has a rule.
@@ -191,7 +191,7 @@ def _candidate_changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
         if zones.count(host.zone) > 1:
             hosts = tuple(replace(other, zone=f"{other.zone} 2") if other is host else other for other in spec.hosts)
             yield f"move {host.name} out of zone {host.zone}", replace(spec, hosts=hosts)
-    zone_advice = ", in zones of their own" if len(set(zones)) > 1 else ""
+    zone_advice = ", so that each new server has a zone of its own" if len(set(zones)) > 1 else ""
     yield f"add a server{zone_advice}", _with_more_hosts(spec, 1)
     yield f"add two servers{zone_advice}", _with_more_hosts(spec, 2)
 

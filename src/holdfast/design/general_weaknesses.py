@@ -89,7 +89,7 @@ def unknown_time_zones(spec: Spec, known_zones: Collection[str]) -> Iterator[Fin
             is_time_option = re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1])
             if match and is_time_option and match[0] not in known_zones:
                 location = ".".join(("layers", layer.name_in_file, *path))
-                yield Finding(f"unknown time zone {match[0]}", location, "timedatectl list-timezones lists them")
+                yield Finding(f"unknown time zone {match[0]}", location, "choose one from timedatectl list-timezones")
 
 
 def _walk_strings(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
@@ -114,7 +114,7 @@ def _check_secret(layer: Layer, path: tuple[str, ...], text: str, location: str)
     elif path[0] in ("announce", "acme_dns"):
         remedy = 'put it into a file, name the file under `key`, and read it from "$HOLDFAST_KEY_FILE"'
     elif layer.kind == "app":
-        remedy = f"read it from a variable: {command}"
+        remedy = f"read it from an environment variable, and set that with {command}"
         if path[0] == "build":
             remedy += ", and list the variable under `build_secrets`"
     else:
@@ -154,7 +154,7 @@ def _check_package(
     product = re.sub(r"^default-|-(server|\d+)$", "", name)
     for engine in components.values():
         if engine.kind in ("database", "cache") and product in (engine.name, *engine.aliases):
-            message = f"{name} is a server: installed as a package, it has no failover and no backup"
+            message = f"{name} is a {engine.kind} server; listed here, it would have no failover and no backup"
             yield Finding(
                 message, location, f"remove it, and add the layer `{engine.kind}: {{engine: {engine.name}}}`"
             )
@@ -170,7 +170,7 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
     location = f"sites.{site.site.name}.vip" if site.site and site.site.standby else f"layers.{edge.name}.vip"
     if re.fullmatch(r"lo|(docker|podman|virbr|dummy|tun|wg|tailscale)\d+", options.interface):
         message = f"{options.interface} cannot announce the floating address to the network that visitors come from"
-        yield Finding(message, f"layers.{edge.name}.interface", "remove it: the interface is found from the routes")
+        yield Finding(message, f"layers.{edge.name}.interface", "remove it: Holdfast detects the right interface")
     if options.moved_by_provider or vip not in site.network:
         return
     first_address, last_address = site.network[1], site.network[-2]
@@ -277,8 +277,10 @@ def _check_implausible_numbers(spec: Spec) -> Iterator[Finding]:
         if size_gb > _MAX_PLAUSIBLE_MEMORY_GB:
             message = f"this layer takes {size_gb} GB of memory on each of its hosts"
             yield Finding(
-                message, f"layers.{layer.name_in_file}", "check the unit, unless the servers have that much"
+                message,
+                f"layers.{layer.name_in_file}",
+                "if the servers do not have that much, correct the size or its unit",
             )
     if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, _LONGEST_USUAL_FAILOVER_S):
-        message = "a drill may be stopped during a failover that keeps the promised `rto`"
+        message = "this is so short that a drill may be stopped during a failover, before the promised `rto` is over"
         yield Finding(message, "drills.stop_after", "remove it")

@@ -37,8 +37,8 @@ class LabCopy:
 def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     """Return a copy of the cluster file at the absolute path ``file``, with its hosts in ``network``.
 
-    A second site gets the next network of the same size. The copy refers by absolute paths to
-    the same source directories and files as the original.
+    A second site gets the next network of the same size. The copy uses the original's source directories and files,
+    and refers to them by absolute paths.
     Raises SpecError for an invalid file, and UsageError if ``network`` is too small or overlaps a real network.
     """
     # The digests of the sources do not matter here.
@@ -85,7 +85,10 @@ def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     """
     for real_network in (spec.network, *(site.network for site in spec.sites)):
         if network.overlaps(real_network):
-            raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")
+            raise UsageError(
+                f"a lab in {network} would make the real servers in {real_network} unreachable from this computer: "
+                "choose another --network"
+            )
     real_addresses = filter(None, (*(host.address for host in spec.hosts), spec.edge.vip))
     address_map = {
         address: str(network[int(IPv4Address(address)) % network.num_addresses]) for address in real_addresses

@@ -29,7 +29,7 @@ def unreachable_layers(spec: Spec, instances: Instances) -> Iterator[Finding]:
     """Yield a finding if no layer has a public port, so that only SSH is reachable from outside the cluster."""
     declarations = bind.declare_members(spec, instances).values()
     if not any(offer.public for declaration in declarations for offer in declaration.offers):
-        message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
+        message = "the firewall admits only hosts of the cluster: outside clients can reach only SSH"
         remedy = "run the clients on hosts of the cluster (in layers of the kinds `app` and `edge`)"
         yield Finding(message, ", ".join(sorted(spec.layers)), remedy, Severity.LOW)
 

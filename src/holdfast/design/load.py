@@ -74,7 +74,8 @@ def load(path: Path, components: Components = None) -> Spec:
     parsed_spec = with_vault(replace(spec, sources=sources), read_state)
     spec = with_release_records(parsed_spec, read_state)
     problems = [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]
-    # `parse` saw neither the defaults that old layers keep from Holdfast 1.0, nor running imports. Check again.
+    # Repeat the engines' checks if the stored state has added something that `parse` did not see: the defaults that
+    # old layers keep from Holdfast 1.0, or a running live import.
     if spec.layers != parsed_spec.layers or spec.live_imports:
         problems += find_engine_problems(spec)
     if problems:
@@ -151,11 +152,13 @@ def source_files(root: Path, private: FileIds = frozenset(), exclude: Sequence[s
     """
     files = sorted(islice(_walk(root, "", private, exclude), MAX_SOURCE_FILES + 1))
     if len(files) > MAX_SOURCE_FILES:
-        raise SourceError(f"holds more than {MAX_SOURCE_FILES} files", "name the directory of the application only")
+        raise SourceError(
+            f"holds more than {MAX_SOURCE_FILES} files", "name a directory that contains only the application"
+        )
     size_bytes = sum(path.lstat().st_size for _, path, _ in files)
     if size_bytes > MAX_SOURCE_BYTES:
         message = f"holds {size_bytes / 1024**3:.1f} GiB; at most {MAX_SOURCE_BYTES // 1024**3} GiB are allowed"
-        raise SourceError(message, "move data and build results out of it")
+        raise SourceError(message, "move data files and build output out of it")
     return tuple(files)
 
 
@@ -189,7 +192,7 @@ def read_small_text(path: Path) -> str:
             kind = "a directory" if stat.S_ISDIR(file_stat.st_mode) else "a device or pipe"
             raise SourceError(f"is {kind}, not a file", "name the file itself")
         if file_stat.st_size > MAX_FILE_BYTES:
-            raise SourceError(f"has {file_stat.st_size} bytes; at most {MAX_FILE_BYTES} are read")
+            raise SourceError(f"has {file_stat.st_size} bytes; at most {MAX_FILE_BYTES} are allowed")
         return path.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         raise SourceError("does not exist", _missing_path_hint(path)) from None
@@ -281,7 +284,7 @@ def _missing_file_hint(path: Path) -> str:
     folder = path.parent if path.parent.is_dir() else Path()
     names = [entry.name for entry in folder.iterdir() if entry.suffix in {".yaml", ".yml"}]
     if "answers.yaml" in names and path.name == CLUSTER_FILE:
-        return "holdfast init wrote none for the answers in answers.yaml: run it again to see why"
+        return "holdfast init wrote no cluster file from answers.yaml: run it again to see why"
     if match := closest_match(path.name, names):
         return f"did you mean {str(folder / match)!r}?"
     return (

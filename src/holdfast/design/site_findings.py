@@ -42,7 +42,7 @@ def _missing_backup_findings(site_spec: Spec, name: str, other: str) -> Iterator
     if site_spec.of_kind("database") and not any(
         repository.offsite or site_spec.host(repository.host).site == name for repository in site_repositories
     ):
-        message = f"without backups of its own, {name} cannot replace {other}: a dropped table is gone at both sites"
+        message = f"{name} has no backups of its own: if {other} is lost, a dropped table cannot be restored"
         yield Finding(message, f"site {name}", f"add a backup layer with a host at {name}")
 
 
@@ -67,7 +67,7 @@ def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding
     yield Finding(
         f"if this site is lost while in charge, nobody is served until you act.{loss_text}",
         f"site {first}",
-        f"holdfast site switch {second} --lost {first}; the drill site-lost measures outage and loss",
+        f"holdfast site switch {second} --lost {first}; the site-lost drill measures the outage and data loss",
         Severity.LOW,
     )
     yield Finding(

@@ -26,8 +26,8 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
         yield from _removal_obstacles(current, target, excluded_hosts)
     elif current.standby_site and not target.spec.sites:
         yield (
-            f"site {current.standby_site} is half added. Apply the file that has this site, with --without for "
-            "hosts that are gone. Then remove the site"
+            f"site {current.standby_site} was only partly added. Apply the file that has this site, with --without "
+            "for hosts that are gone. Then remove the site"
         )
     elif current.removed_site:
         yield f"site {current.removed_site} has already been removed. First apply the file without that site"
@@ -85,8 +85,8 @@ def _site_identity_obstacles(current: Layout, target_layout: Layout) -> Iterator
     """Yield an obstacle if the sites are renamed or swapped, the standby is renumbered, or a host changes sites."""
     if (current.sites, current.standby_site) != (target_layout.sites, target_layout.standby_site):
         yield (
-            f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby_site} keeps `standby: true` "
-            "no matter which site is in charge. "
+            f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby_site} must keep "
+            "`standby: true` no matter which site is in charge. "
             "To replace a site, remove it with one apply and add the new one with the next"
         )
         return
@@ -109,7 +109,7 @@ def _remaining_sites(current: Layout, target: Design) -> set[str]:
 def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> Iterator[str]:
     remaining = _remaining_sites(current, target)
     if len(remaining) != 1 or current.removed_site in remaining:
-        yield "a file without sites must have the hosts of the site in charge, and none of the other one"
+        yield "a file without sites must have the hosts of the site in charge, and no host of the other site"
         return
     (remaining_site,) = remaining
     remaining_layout, target_layout = current.at(remaining_site), layout_of(target)
@@ -121,7 +121,10 @@ def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozense
     elif not may_move_members or target_layout.layers.keys() - remaining_layout.layers.keys():
         yield from _other_change_obstacles(remaining_layout, target_layout)
     for host in sorted(excluded_hosts & target_layout.host_names):
-        yield f"{host} is left out, and would keep waiting for the other site. Bring it back, or remove it first"
+        yield (
+            f"{host} is excluded by --without, so it would keep waiting for the removed site. "
+            "Bring the host back, or remove it first"
+        )
 
 
 def _other_change_obstacles(remaining_layout: Layout, target_layout: Layout) -> Iterator[str]:
@@ -134,7 +137,7 @@ def _other_change_obstacles(remaining_layout: Layout, target_layout: Layout) -> 
     for component, locations in remaining_layout.archives.items():
         if dropped := sorted(set(locations).difference(target_layout.archives.get(component, ()))):
             names = ", ".join(dropped)
-            yield f"{component} has its history on {names}, but would no longer use it. List {names} in its layer"
+            yield f"{component} would no longer use the data that it has stored on {names}. List {names} in its layer"
 
 
 def remaining_site_layout(removal: Phase) -> Layout:
@@ -185,7 +188,8 @@ def describe_removal(phase: Phase, excluded_hosts: frozenset[str]) -> Iterator[s
     remaining_site, removed_site = (site.name for site in phase.before.spec.sites)
     if not phase.start.removed_site:
         yield (
-            f"site {removed_site} leaves with its local backups. Visitors who still come to its address get no answer"
+            f"site {removed_site} leaves the cluster, together with its local backups. "
+            "Visitors who still come to its address get no answer"
         )
         if offsite_folder_of(phase.after.spec):
             yield f"its off-site backups stay: holdfast backup list --from {phase.start.at(removed_site).site_number}"

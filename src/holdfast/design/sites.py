@@ -9,7 +9,7 @@ from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldProblem
 from holdfast.model.contract import Component
 from holdfast.model.floating_address import find_vip_error
-from holdfast.model.site_promises import SitePromises
+from holdfast.model.promises import SitePromises
 from holdfast.model.spec import Host, Layer, Site, Spec
 
 
@@ -30,7 +30,7 @@ def find_site_errors(document: Document) -> Iterator[FieldProblem]:
     standby_sites = [site for site in document.sites.values() if site.standby]
     if document.sites and (len(document.sites) != 2 or len(standby_sites) != 1):
         hint = "write `sites: {north: {}, south: {standby: true}}`"
-        yield FieldProblem(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
+        yield FieldProblem(("sites",), "there must be exactly two sites, one of them the standby", hint, on_key=True)
         return
     if not document.sites and "site" in document.promises.model_fields_set:
         yield FieldProblem(("promises", "site"), "this promise needs a second site", "add `sites`", on_key=True)

@@ -6,7 +6,8 @@ from typing import Any
 from holdfast.components import registry
 from holdfast.design.cache_per_app import layers_as_written
 from holdfast.design.yaml_editor import yaml_editor
-from holdfast.model.spec import Durability, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Spec
 from holdfast.model.storage import offsite_folder_of
 
 

@@ -48,7 +48,7 @@ def final_hosts(final_design: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield each layer that has a history, with the hosts that store that history in ``final_design``.
 
     While hosts are replaced, the cluster passes through intermediate designs that have both the old and the new
-    hosts. A layer that chooses its own hosts might choose differently there, so those designs must name the hosts.
+    hosts. A layer that chooses its own hosts might choose others in those designs, so they must list its hosts.
     """
     desired = layout_of(final_design)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]

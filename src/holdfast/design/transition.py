@@ -268,7 +268,7 @@ def _simultaneous_absence_obstacles(displaced: Mapping[Host, Host], dead_names: 
     absent_hosts = dead_names | {host.name for host in displaced}
     if displaced and len(absent_hosts) > 1:
         yield (
-            f"{_join_names(absent_hosts)} would be out of the cluster at once: to get another name or address, "
+            f"{_join_names(absent_hosts)} would be absent at the same time: to change its name or address, "
             "a host must leave and join again. Remove dead hosts first, then change one host with each apply"
         )
 
@@ -277,7 +277,7 @@ def _last_copy_obstacles(phase: Phase, dead_names: set[str]) -> Iterator[str]:
     for component in phase.regrouped_components:
         hosts = phase.start.settled_copies(component)
         if hosts and not phase.staying_members(component):
-            remedy = "Give its layer more hosts and apply, then make this change"
+            remedy = "Give its layer more hosts and run holdfast apply, then make this change"
             if dead_names.issuperset(hosts):
                 remedy = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
                 if phase.start.sites:
@@ -309,7 +309,7 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], dead_names: set[str]) -> 
             yield (
                 f"the history of layer {layer_of(target, component)} is on {_join_names(locations)} only. "
                 "History can be copied only from host to host, and the source must keep its name and address. "
-                "List an old location with the new ones, and remove it when the new ones have enough history"
+                "Keep an old location in the cluster file, and remove it once the new ones have enough history"
             )
         elif live_transfer_targets := transfer_targets - dead_names:
             yield (
@@ -326,7 +326,7 @@ def _excluded_host_obstacles(phases: tuple[Phase, ...], absent_hosts: frozenset[
         for transfer in phase.transfers:
             needed_hosts |= {transfer.source, transfer.target}
         for host in sorted(absent_hosts & needed_hosts):
-            yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
+            yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the cluster file"
 
 
 def describe_transition(phases: tuple[Phase, ...], excluded_hosts: frozenset[str]) -> tuple[str, ...]:
@@ -349,12 +349,15 @@ def _describe_departures(phase: Phase, excluded_hosts: frozenset[str]) -> Iterat
         data_folders = _join_names(
             folder for member in members for folder in _retained_data_folders(phase.before, member)
         )
-        switchover_text = ", after a switchover of whatever it leads" if may_lead else ""
+        switchover_text = ", after handing over any leader roles" if may_lead else ""
         data_text = f". Its data stays in {data_folders}" if data_folders else ""
         yield f"{host} leaves {names}{switchover_text}{data_text}"
     for old in phase.released:
         if new := replacements.get(old):
-            yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"
+            yield (
+                f"{old.name} ({old.address}) becomes {new.name} ({new.address}); "
+                "until it rejoins, the cluster has one host fewer"
+            )
         elif old.name not in excluded_hosts:
             yield f"{old.name} ({old.address}) is cleared of Holdfast's services, files and keys"
 
@@ -383,7 +386,7 @@ def _describe_arrivals(phase: Phase) -> Iterator[str]:
     if any(
         set(cert.addresses) - set(old_addresses.get(cert.name, cert.addresses)) for cert in phase.after.certificates()
     ):
-        yield "the site's own certificate gets new addresses: whoever imported .holdfast/ca.crt must import it again"
+        yield "the website's certificate gets new addresses: anyone who imported .holdfast/ca.crt must reimport it"
 
 
 def _group_by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:

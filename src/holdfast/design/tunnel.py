@@ -108,9 +108,8 @@ def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldProblem]:
             standby = site_spec.site if site_spec.site and site_spec.site.standby else None
             parent_path = ("sites", standby.name) if standby else ("layers", site_spec.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"
-            yield FieldProblem(
-                (*parent_path, "vip"), message, "use a public address that your provider moves, and set `announce`"
-            )
+            hint = "use a public address that your provider can move between servers, and set `announce`"
+            yield FieldProblem((*parent_path, "vip"), message, hint)
 
 
 def find_unencrypted_traffic(document: Document) -> Iterator[FieldProblem]:

@@ -66,8 +66,10 @@ def source_folder_findings(
     location, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
     # If `exclude` is set, the user has already decided which files are uploaded, and needs no warning.
     if cluster_file.is_relative_to(folder) and not exclude:
-        message = f"{quote_input(source.path)} is also the folder of this file: everything in it goes to the servers"
-        yield Finding(message, location, f"{remedy}, or add `exclude`. (This file and its keys are left out.)")
+        message = f"{quote_input(source.path)} also contains the cluster file: the whole folder goes to the servers"
+        yield Finding(
+            message, location, f"{remedy}, or add `exclude`. (The cluster file and its keys are always excluded.)"
+        )
     elif is_system_path(str(folder)) and not folder.is_relative_to(cluster_file.parent):
         message = (
             f"{quote_input(source.path)} is a system or home folder of this computer: all of it goes to the servers"
@@ -97,6 +99,8 @@ def _mail_file_problems(spec: Spec, read: ReadText) -> Iterator[Problem]:
             yield Problem(("mail", option), f"mail.{option}: {message}", hint)
             continue
         if option == "password" and len(text.strip().splitlines()) != 1:
-            yield Problem(("mail", option), f"{location} must have one line", "write the password, and nothing else")
+            yield Problem(
+                ("mail", option), f"{location} must contain exactly one line", "write the password, and nothing else"
+            )
         if option == "ca" and "BEGIN CERTIFICATE" not in text:
             yield Problem(("mail", option), f"{location} has no certificate", "it must be in the PEM format")

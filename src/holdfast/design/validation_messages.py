@@ -180,7 +180,7 @@ def _no_value_error(path: Path, expected: str) -> FieldProblem:
     if expected == "a mapping of keys":
         hint = f"indent its keys below it{omit_hint}" + (f", for example {example}" if example else "")
         return FieldProblem(path, f"{describe_path(path)} has no value", hint, is_empty_section=True)
-    return FieldProblem(path, f"{describe_path(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
+    return FieldProblem(path, f"{describe_path(path)} has no value", f"give it {expected or 'a value'}{omit_hint}")
 
 
 def _value_error(path: Path, errors: list[Any]) -> FieldProblem:
@@ -231,14 +231,14 @@ def _type_hint(path: Path, expected: list[str], value: Any) -> str:
         return f"for example {example}"
     if "text" in expected and isinstance(value, bool | int | float):
         if value is True:
-            return "it is not a boolean option (see docs/reference/cluster-yaml.md); for the word itself, use quotes"
+            return "it is not a boolean option (see docs/reference/cluster-yaml.md); quote it if you mean the text"
         return "leave it out" if value is False else "write it in quotes"
     if _NUMERIC_TYPES & set(expected) and isinstance(value, str):
         return "write it without quotes" if value.strip().isdecimal() else ""
     if "true or false" in expected and isinstance(value, str):
         return "write true or false, without quotes; in YAML 1.2, yes, no, on and off are text"
     if "a list" in expected and isinstance(value, str):
-        return "write it in [ ]"
+        return "write it in square brackets"
     return ""
 
 

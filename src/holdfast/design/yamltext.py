@@ -310,7 +310,7 @@ class _Builder:
         for event in self._events:
             if isinstance(event, DocumentStartEvent) and root is not None:
                 raise _FatalSyntaxError(
-                    _from_parser_mark(event.start_mark), "a second document begins here", "a cluster file holds one"
+                    _from_parser_mark(event.start_mark), "a second document begins here", "only one is allowed"
                 )
             if not isinstance(event, StreamStartEvent | StreamEndEvent | DocumentStartEvent | DocumentEndEvent):
                 root = self._read_node(event, 0)
@@ -385,7 +385,7 @@ class _Builder:
         if anchored_node is None:
             alias = quote_input(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {alias}" if event.anchor.startswith(".") else ""
-            raise _FatalSyntaxError(at, f"the alias {alias} refers to no complete, earlier anchor", hint)
+            raise _FatalSyntaxError(at, f"the alias {alias} is undefined or refers to itself", hint)
         self._count_nodes(at, anchored_node.size)
         return replace(anchored_node, at=at)
 

@@ -38,7 +38,7 @@ READY_TIMEOUT_S = 120.0
 EVIDENCE_DELAY_S, EVIDENCE_WAIT_S = 2.0, 3.0
 # A timer on the machine undoes a fault this long after its planned end, in case the drill was killed.
 UNDO_TIMER_MARGIN_S = 60.0
-# How long interrupted maintenance may take to end before it is undone.
+# How long to wait for interrupted maintenance to stop before undoing it.
 MAINTENANCE_TIMEOUT_S = 30.0
 POLL_S = 0.25
 
@@ -50,8 +50,8 @@ class DrillError(RunError):
 async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, shop_only: bool = False) -> DrillRun:
     """Run a scenario. All faults are healed before this returns, even after an error.
 
-    ``shop_only`` runs no clients but the shop's customers. Raises DrillError if the cluster is not ready or the
-    scenario cannot run in this environment.
+    With ``shop_only``, the shop's customers are the only clients. Raises DrillError if the cluster is not ready or
+    the scenario cannot run in this environment.
     """
     if reason := find_obstacle(scenario, environment):
         raise DrillError(f"{scenario.name}: {reason}")
@@ -83,7 +83,7 @@ class _Drill:
         )
         self.injector = Injector(environment.connect, clock=self.clock)
         operation = environment.maintenance.get(scenario.maintenance)
-        self.maintenance = MaintenanceRun(scenario.maintenance, operation, self.monitor.extend_pause)
+        self.maintenance = MaintenanceRun(scenario.maintenance, operation, self.monitor.extend_probe_pause)
         self.pick_at_random = random.Random(seed).choice  # noqa: S311
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
@@ -134,10 +134,10 @@ class _Drill:
             raise DrillError(f"the clients could not start: {error}") from error
         await self._show_progress(WARMUP_S, "warming up")
         await self._wait_until_keeping_up()
-        await self.monitor.pause()
+        await self.monitor.pause_probes()
         # Check the health again. Fault targets are chosen from the latest status, and its probes may have timed out.
         await self._wait_healthy()
-        self.monitor.extend_pause()
+        self.monitor.extend_probe_pause()
 
     async def _wait_healthy(self) -> None:
         begun_s = self.clock()
@@ -158,9 +158,7 @@ class _Drill:
             if not is_keeping_up(history, self.clock(), window_s, PAUSE_MAX_S)
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
-                reason = (
-                    f"clients are not served in time although nothing is broken ({', '.join(slow_request_types)})"
-                )
+                reason = f"clients are not served in time even before any fault ({', '.join(slow_request_types)})"
                 raise DrillError(f"{reason}: the load is too high. For heavy pages, lower `drills.pages_per_second`")
             await self._show_progress(POLL_S, "waiting until clients are served in time")
 
@@ -258,7 +256,7 @@ class _Drill:
     async def _collect_evidence(
         self, injections: tuple[Injection, ...], from_s: float, hold_s: float
     ) -> tuple[str, ...]:
-        """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
+        """Wait until the fault has lasted ``hold_s``, and return the evidence that it had an effect."""
         # Wait first, so that the evidence commands take no processor time from the election of a new leader.
         delay_s = min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S
         await self._sleep_until(from_s + delay_s)

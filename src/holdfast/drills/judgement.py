@@ -154,8 +154,8 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     keys_by_path = drill.loads.final_keys
     if not keys_by_path:
         return judge_read_only(reads, is_confirmed, has_clients=bool(drill.loads.active_loads))
-    # The data must have been read back at the end of the drill. A cache may lose writes, so its data is required
-    # only if clients write nowhere else.
+    # The data must have been read back at the end of the drill. A cache may lose writes, so reading it back is
+    # required only if clients write nowhere else.
     durable_keys = [keys for path, keys in keys_by_path.items() if without_application(path) in WRITE_PATHS]
     final_keys = durable_keys or list(keys_by_path.values())
     return overall_verdict(
@@ -219,7 +219,7 @@ def _judge_outage(path: PathStatistics, label: str, outage_s: float, rto_s: floa
     measured = f"{outage_s:.2f} s" + ("" if has_recovered else ", and never recovered")
     verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and has_recovered else Verdict.BROKEN
     of_application = path.name.removeprefix(without_application(path.name))
-    target = f"{rto_s:g} s" + (f", on a busy computer {rto_s * slack_factor:g} s" if slack_factor > 1 else "")
+    target = f"{rto_s:g} s" + (f" ({rto_s * slack_factor:g} s on a busy computer)" if slack_factor > 1 else "")
     return Promise(f"{label}{of_application} are back within the promised time", target, measured, verdict)
 
 
@@ -269,7 +269,7 @@ def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Pro
 def judge_recovery_point(
     ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Check that a failed site lost at most ``rpo_s`` seconds of writes. Within that, the verdict is ``safety``."""
+    """Check that a failed site lost at most ``rpo_s`` seconds of writes. If so, the verdict is ``safety``."""
     if not ledgers:
         return ()
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
@@ -286,7 +286,7 @@ def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
     longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
     measured = f"{len(violations)} times, for up to {longest_s:.2f} s: {violations[0].text}" if violations else "0 s"
     verdict = Verdict.BROKEN if violations else Verdict.KEPT
-    return (Promise("one host at a time has each leading role", "0 s with two leaders", measured, verdict),)
+    return (Promise("no two hosts hold the same leading role at once", "0 s with two leaders", measured, verdict),)
 
 
 def report_vip_overlaps(
@@ -302,7 +302,7 @@ def report_vip_overlaps(
         f"{length_s:.1f} s with two holders; {failed} of {total} requests failed, "
         f"no page was served for up to {gap_s:.1f} s"
     )
-    sentence = "customers are served while two hosts that are cut off from each other hold the floating address"
+    sentence = "customers are served while two hosts, cut off from each other, both hold the floating address"
     return (Promise(sentence, "in the promised time", measured, Verdict.KEPT),)
 
 

@@ -25,8 +25,8 @@ def parse_file_systems(mounts_text: str) -> dict[str, str]:
 def parse_mount_points(mounts_text: str) -> dict[str, str]:
     """Return the file system type of each mount point, including bind mounts.
 
-    Bind mounts with the option ``nosymfollow`` are the exception. Holdfast creates them only to keep links from being
-    followed, so they are omitted as in `parse_file_systems`.
+    Bind mounts with the option ``nosymfollow`` are still omitted, as in `parse_file_systems`, because Holdfast
+    creates them only to keep symlinks from being followed.
     """
     file_systems = parse_file_systems(mounts_text)
     entries = (line.split() for line in mounts_text.splitlines())

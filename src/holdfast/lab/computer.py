@@ -47,7 +47,8 @@ fi
 """
 CGROUPS = Path("/sys/fs/cgroup")
 INTERFACES_DIR = Path("/sys/class/net")
-# A table that tests for nft's `fib` expression. The machines' firewall needs it, and some kernels of WSL lack it.
+# An nftables table that tests whether the kernel supports the `fib` expression. The machines' firewall needs that
+# expression, and some WSL kernels lack it.
 FIREWALL_PROBE = """table inet holdfast_probe {
   chain prerouting { type filter hook prerouting priority raw; fib saddr . iif oif missing drop; }
 }
@@ -165,7 +166,7 @@ def lab_obstacle() -> str | None:
         )
     probe = run_unchecked([*PRIVATE_MOUNTS, "true"])
     if probe.returncode != 0:
-        return f"root may not create mount namespaces here ({probe.stderr.strip()}): use a real or virtual machine"
+        return f"root cannot create mount namespaces here ({probe.stderr.strip()}): use a real or virtual machine"
     return None
 
 

@@ -1,4 +1,4 @@
-"""Build the commands for hypervisor-level faults in a lab: power, links, frames, disks and memory."""
+"""Build the commands that inject hypervisor-level faults into a lab machine's power, network, disk or memory."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -125,7 +125,7 @@ def _describe_slow_disk(output: Output, host: str) -> str:
     limit, took_s = output.stdout.split()
     if limit == "0":
         return ""
-    return f"{limit} writes a second reach the disk of {host}, and a test write took {float(took_s):.2f} s"
+    return f"{limit} writes per second reach the disk of {host}, and a test write took {float(took_s):.2f} s"
 
 
 def _describe_oom(output: Output, host: str) -> str:

@@ -181,7 +181,7 @@ class ImageContents:
         return ImageContents(debian=self.debian)
 
     def includes(self, other: "ImageContents") -> bool:
-        """Return whether this image can be built as a layer on ``other``."""
+        """Return whether this image has all the contents of ``other``, and so can be built as a layer on it."""
         return other.debian is self.debian and other.packages <= self.packages and other.commands <= self.commands
 
 
@@ -235,7 +235,7 @@ def _built_images() -> Iterable[ImageContents]:
         metadata = json.loads(metadata_file.read_text())
         debian = Debian(metadata.get("debian", Debian.TRIXIE))
         image = ImageContents(frozenset(metadata["packages"]), frozenset(metadata["commands"]), debian)
-        # The names differ if the image was built with other scripts.
+        # Skip an image that was built with other scripts: its directory's name then differs from the computed one.
         if image.name == metadata_file.parent.name and is_built(image.name):
             yield image
 

@@ -146,7 +146,7 @@ def _render_containers_conf() -> str:
 
 
 def _make_directory(path: Path, mode: int = 0o755) -> None:
-    """Create a directory and its parents. chmod keeps the caller's umask from affecting the machine."""
+    """Create a directory and its parents, with modes that do not depend on the caller's umask."""
     if not path.is_dir():
         _make_directory(path.parent)
         path.mkdir()

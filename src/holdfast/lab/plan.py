@@ -217,7 +217,7 @@ def refuse_change(lab: str, old_layout: dict[str, str], new_layout: dict[str, st
     for key in sorted(old_layout.keys() & new_layout.keys()):
         if old_layout[key] != new_layout[key]:
             raise LabError(
-                f"lab {lab} was created with {key} {old_layout[key]} and should now have {new_layout[key]}: "
+                f"lab {lab} was created with {key} {old_layout[key]}, but now needs {new_layout[key]}: "
                 "run `holdfast lab down`, then `holdfast lab up`"
             )
     for key in sorted(old_layout.keys() - new_layout.keys()):

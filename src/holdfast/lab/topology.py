@@ -88,7 +88,8 @@ def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInte
                 make_cluster_nic("enp7s0", addresses=(private_cidr,), gateway=router, destination=network, mtu=1450),
             )
         case Topology.ANCHOR:
-            # With a /32, traffic to neighbours passes through the router, which translates anchor addresses.
+            # The public address is a /32, so that traffic to neighbours passes through the router, which translates
+            # anchor addresses.
             addresses = (public_cidr, f"{anchor}/{ANCHOR_NETWORK.prefixlen}")
             router, anchor_gateway = _router_address(plan, machine.public), _to_anchor_network(gateway(plan, network))
             return (
@@ -175,12 +176,14 @@ def check_topology(plan: LabPlan) -> None:
                 f"write `{machine.name}: {{address: {machine.address}, public: 198.51.100.11}}`"
             )
     if plan.other_networks and plan.topology is not Topology.PUBLIC:
-        raise LabError(f"a lab with `--network {plan.topology}` has one site: for two sites, use `--network public`")
+        raise LabError(
+            f"a lab with `--network {plan.topology}` can have only one site: for two sites, use `--network public`"
+        )
     check_unique([address for machine in plan.machines for address in addresses_of(plan, machine)], "address")
     blocks = {_address_block(machine.public) for machine in plan.machines}
     for floating in plan.reserved:
         if any(IPv4Address(floating) in IPv4Network(network) for network in private_networks(plan)):
-            raise LabError(f"the floating address {floating} is unreachable from the outside: give it a public one")
+            raise LabError(f"the floating address {floating} is unreachable from the outside: use a public address")
         if plan.topology is Topology.LAYER2 and blocks != {_address_block(floating)}:
             raise LabError(
                 "with `--network layer2`, the floating address and the hosts' public addresses must be in one block: "

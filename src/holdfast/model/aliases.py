@@ -7,7 +7,7 @@ spelling of 1.0, so that all versions can compare them. `respell_command` transl
 from collections.abc import Sequence
 
 # The current spelling for each alias. Two kinds of alias are expanded by `cli/dispatch.py` instead of `expand_alias`:
-# - An alias that ends in NAME has a positional argument that is now an option.
+# - An alias that ends in NAME takes NAME as a positional argument; the current command takes it as an option.
 # - An alias that ends in -f uses that flag for something other than its usual meaning, --file.
 ALIASES = {
     "audit": "check security",

@@ -36,10 +36,10 @@ class Announce(Section):
     provider: Literal["hetzner", "digitalocean"] | None = Field(
         default=None, description="The cloud whose API moves the floating address."
     )
-    endpoint: Endpoint | None = Field(default=None, description="Another URL of the provider's API, for a lab.")
+    endpoint: Endpoint | None = Field(default=None, description="Overrides the provider's API URL, for a lab.")
     takes: Duration = Field(default="15s", description="How long the provider needs to move the address, at most.")
     command: ShellCommand | None = Field(
-        default=None, description="Instead of `provider`: a shell command that directs traffic to its own host."
+        default=None, description="Instead of `provider`: shell command that directs traffic to the host running it."
     )
     is_here: ShellCommand | None = Field(
         default=None, description="Shell command that exits with 0 if traffic comes to this host, and with 1 if not."

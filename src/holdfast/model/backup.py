@@ -13,8 +13,8 @@ STATE_FOLDER = "/var/lib/holdfast/state"
 # `holdfast secret rotate` prints this after the name of the backup encryption key, to explain why it did not replace
 # that key. A leaked key does no harm without access to the backups, so the text advises revoking that access.
 KEY_NOT_ROTATED_REASON = (
-    "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
-    "outside the cluster"
+    "all backups are encrypted with it. If it has leaked, replace the credentials of any storage outside the "
+    "cluster: the key is useless without access to the backups"
 )
 
 

@@ -88,8 +88,9 @@ def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
         # `holdfast join` fetches the state from a repository only if no server has a copy of the state. This
         # cluster's servers have a copy, so the advice is to reinstall them first.
         return (
-            f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
-            "reinstall the servers and run `holdfast join` in a fresh folder; to start over, use another repository"
+            f"{repository} holds the backups and state of a cluster with another vault; they are left unchanged. "
+            "To keep using them, reinstall the servers and run `holdfast join` in a fresh folder; "
+            "to start over, use another repository"
         )
     reason = upload.get("why")
     return f"{repository} lacks the cluster's state, which holds the backup key: {reason}" if reason else ""

@@ -36,7 +36,7 @@ def backup_task(member: Member, argv: Argv, description: str, reason: str, reque
 
 def restore_test_task(member: Member, argv: Argv, database: str, requested_at: datetime) -> Task:
     """Return the task that runs a restore test now."""
-    description = f"a backup is restored on {member.host} beside {database}, read, and removed"
+    description = f"a backup is restored on {member.host} beside {database}; the copy is read, then removed"
     reason = "only a restore shows that a backup works; a host that serves no writes is preferred for the test"
     return data_task(member, argv, description, reason, "proven", requested_at, low_priority=True)
 

@@ -17,7 +17,7 @@ from holdfast.model.terms import Terms
 Protocol = Literal["tcp", "udp", "vrrp"]
 # The interface that carries a host's address in a cluster with WireGuard.
 TUNNEL_INTERFACE = "wg-holdfast"
-# The folder for additional *.nft files. They are loaded too when a host restores its firewall after a flush.
+# The folder for additional *.nft files. A host also loads them when it restores its firewall after a flush.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
 # The largest packet that the tunnel sends between public addresses. It equals the smallest MTU that providers use.
 TUNNEL_PACKET_BYTES = 1400
@@ -81,7 +81,7 @@ class Peer:
 
     - ``reason``: what the connection is for, such as "replication".
     - ``twice``: whether each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
-    - ``sender``: if it is set, only the packets of this system user are sent twice.
+    - ``sender``: limits ``twice`` to the packets of this system user; "" for all users.
     - ``transient``: whether diagnostics must not probe the port, because a test connection has side effects. For
       example, a program may listen only briefly, and treat any client as a peer.
     - ``between_sites``: whether members at the other site connect too. The connection must then be encrypted.

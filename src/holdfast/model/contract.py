@@ -42,15 +42,15 @@ class Rules:
     """Engine-specific rules and facts about a spec, for `holdfast check`.
 
     - ``check``: returns the errors in a layer.
-    - ``check_references``: returns the errors in references to secrets. They stop only `holdfast check` and plans,
-      because `holdfast secret set` and `holdfast join` must work while a secret is missing.
+    - ``check_references``: returns the errors in references to secrets. Only `holdfast check` and plans fail
+      on them, because `holdfast secret set` and `holdfast join` must work while a secret is missing.
     - ``weaknesses``: returns the findings in a layer that has no errors.
     - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
     - ``files``: the user's small text files, such as certificates, as option → path. Their contents are not part of
       the design.
     - ``check_files``: validates the contents of those files, which it gets as option → text.
     - ``dropped_in_lab``: the options that `holdfast lab copy` omits, because they refer to services outside the lab
-      or fit real servers only.
+      or apply only to real servers.
     - ``dropped_on_survivor``: the options that `holdfast restore --survivor` removes, as they need several hosts.
     - ``guarantees``: a database's guarantees, from which `components/databases.py` derives its findings.
     """
@@ -116,7 +116,7 @@ class Membership:
       been removed. The command must work even if the member is stopped.
     - ``rebuild``: the idempotent command by which a non-leader quarantines its data and gets a copy from the others.
       The command may exit before the copy is complete, provided that the member is not reported healthy until then.
-      It is empty for a member that only votes.
+      The command is empty for a member that only votes.
     - ``survive``: how the last remaining member continues alone; None if it only needs a new configuration for that.
     - ``leaves_first``: whether the member stops before the other members of its host, because it directs visitors to
       that host.
@@ -166,7 +166,7 @@ class BackupTasks:
     - ``inventory(context, thorough, folder)``: lists the repositories that a member can reach. For the last two
       arguments, see `listing_options`.
     - ``back_up(contexts, requested_at)``: the tasks, if any, that make backups now. ``contexts`` omits the hosts that
-      the operator has excluded. It begins with the least suitable sources of a backup, such as the leader.
+      the operator has excluded. It lists first the members that are least suited as a source, such as the leader.
     - ``test_restore(context, requested_at)``: the task that runs a restore test on this host.
     - ``start_due``: the command that starts any backups that are due, ahead of their timer and in the background.
     - ``open_copy(context, database, target, requested_at)``: a copy to inspect, restored to the recovery ``target``.
@@ -282,8 +282,8 @@ class Component:
     - ``vital``: whether customers depend on it. A non-vital component makes a cluster degraded at worst, never down,
       and blocks neither an apply nor a drill.
     - ``system``: whether it is set up before all other components on every host.
-    - ``drain(context, server)``: the commands by which it stops and resumes sending traffic to the member ``server``,
-      while that member is changed; None if it sends none there.
+    - ``drain(context, server)``: the commands that stop its traffic to the member ``server`` before that member is
+      changed, and resume it afterwards; None if it sends no traffic to ``server``.
     - ``drain_host``: the commands to run before and after its own host is patched. Both must be idempotent.
     """
 

@@ -42,7 +42,7 @@ class Record:
     - ``deadline_s`` and ``paused_at_s``: times on the old server's monotonic clock during the boot ``boot_id``.
     - ``pause_limit_s``: the longest permitted pause, which is the time for which visitors' requests are held.
     - ``pause_s``: the length of the pause that ended with the commit.
-    - ``failure``: why the latest attempt is, or was, cancelled.
+    - ``failure``: the reason for cancelling the latest attempt.
     """
 
     state: str = PREPARING
@@ -109,7 +109,7 @@ def vote(record: Record, voter: str, attempt: int, state: str, failure: str = ""
 
 
 def request_abort(record: Record) -> Record:
-    """Make sure that the import is never committed, unless it already is."""
+    """Mark the import as aborting, so that it can no longer commit. A committed import stays unchanged."""
     return record if record.state == COMMITTED else replace(record, is_aborting=True)
 
 
@@ -143,5 +143,5 @@ def _find_failure(record: Record, boot_id: str, now_s: float) -> str:
         return ""
     if record.state == VERIFYING:
         return "the command was interrupted"
-    awaited = ", ".join(record.missing_jobs) if record.state == FENCED else "the fence"
+    awaited = ", ".join(record.missing_jobs) if record.state == FENCED else "the old site to close"
     return f"the deadline of {record.pause_limit_s:g} s passed while waiting for {awaited or 'the commit'}"

@@ -19,9 +19,9 @@ class DataFolderOptions(Section):
     )
     volumes: dict[ImagePath, Literal["shared", "local", "temporary"]] = Field(
         default_factory=dict,
-        description="An image's folders with data: {/data: shared}. All hosts see a `shared` one, which needs a "
-        "layer with `kind: files`. Each host has its own `local` one. Both are backed up. A `temporary` one is "
-        "erased at every restart. Each VOLUME of the image must be named here.",
+        description="The container's data folders and their kinds: {/data: shared}. A `shared` folder is the same on "
+        "all hosts, and needs a layer with `kind: files`. A `local` folder is separate on each host. Both kinds are "
+        "backed up. A `temporary` folder is erased at every restart. Each VOLUME of the image must be named here.",
     )
 
     @property

@@ -4,7 +4,7 @@ from enum import IntEnum
 
 
 class Debian(IntEnum):
-    """A release of Debian, by its number. Debian 12 cannot run a cluster; it only simulates a legacy server."""
+    """A release of Debian, by its number. Debian 12 cannot run a cluster; labs use it as a legacy server."""
 
     BOOKWORM = 12
     TRIXIE = 13

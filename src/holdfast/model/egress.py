@@ -43,7 +43,7 @@ class AllowedPorts:
 class UnauthenticatedPort:
     """A port without authentication, and the system users of this host that may connect to it, besides root.
 
-    ``is_local``: whether the port is on this host, where it may be open on other addresses too.
+    ``is_local``: whether the port is on this host. If so, the restriction applies to all of the host's addresses.
     """
 
     address: str

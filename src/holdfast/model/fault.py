@@ -116,7 +116,8 @@ class Fault:
     - ``codes``: the IDs of the failure scenarios that it simulates, such as ``A1``.
     - ``hold_s``: how long it stays active; a drill may override this.
     - ``needs``: the hypervisor capabilities that it uses. If there are none, SSH access is enough to inject it.
-    - ``is_drill``: whether it is offered as a drill even if it has no ``codes``.
+    - ``is_drill``: whether it is always offered as a drill. Otherwise it is offered only if one of its ``codes`` is
+      not covered by a scenario's drill.
     - ``fast``: whether that drill belongs to the ten-minute suite.
     """
 

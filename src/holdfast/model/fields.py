@@ -106,7 +106,7 @@ def check_network(value: str) -> str:
     if not parsed.prefixlen:
         raise FieldError(f"must be narrower; {parsed} matches every address")
     if "/" in value and ip_address(value.partition("/")[0]) != parsed.network_address:
-        raise FieldError(f"must be a network, and {quote_input(value)} is an address in one", f"write {parsed}")
+        raise FieldError(f"must be a network, but {quote_input(value)} has host bits set", f"write {parsed}")
     return str(parsed)
 
 
@@ -115,7 +115,7 @@ def check_interface(value: str) -> str:
     if re.fullmatch(INTERFACE, value):
         return value
     name = re.split("[:@]", value)[0]
-    hint = f"write {name}" if re.fullmatch(INTERFACE, name) and name != value else "ip link shows their names"
+    hint = f"write {name}" if re.fullmatch(INTERFACE, name) and name != value else "list them with `ip link`"
     raise FieldError(
         f"must be the name of an interface such as eth0 (at most 15 characters), not {quote_input(value)}", hint
     )
@@ -161,9 +161,9 @@ def _domain_hint(value: str) -> str:
     """Return the name that was probably meant, as a hint."""
     name = re.sub("^[a-z]+://", "", value.strip()).split("/")[0].split(":")[0].rstrip(".")
     if name.startswith("*."):
-        return "write _ to serve every name"
+        return "wildcards are not supported here; write _ to accept any name"
     if " " in name or "," in name:
-        return "write _ to serve several names"
+        return "only one name is allowed; write _ to accept any name"
     try:
         name = name if name.isascii() else name.encode("idna").decode()
     except UnicodeError:
@@ -176,7 +176,7 @@ def check_url_path(value: str) -> str:
     if re.fullmatch(URL_PATH, value):
         return value
     path = "/" + re.sub("^([a-z]+://[^/]*|[^/]*:[0-9]+)", "", value).lstrip("/")
-    hint = f"write {path}" if re.fullmatch(URL_PATH, path) else "write other characters as %XX"
+    hint = f"write {path}" if re.fullmatch(URL_PATH, path) else "percent-encode special characters"
     raise FieldError(f"must be a path such as /healthz, not {quote_input(value)}", hint)
 
 
@@ -190,7 +190,9 @@ def check_command(value: str) -> str:
     except ValueError as error:
         raise FieldError(f"cannot be split into words: {str(error).lower()}", "close every quote") from None
     if "\n" in line:
-        raise FieldError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
+        raise FieldError(
+            "must be one line, because it is not run by a shell", "put the lines into a script: sh start.sh"
+        )
     _check_program(argv[0] if argv else "", arguments_placeholder=" …" if len(argv) > 1 else "")
     return line
 
@@ -283,7 +285,7 @@ def check_sub_folder(value: str) -> str:
     relative = _normalize_relative_path(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
     hint = f"write {relative}" if relative else "give a relative path of letters, digits and . _ -, without `..`"
     raise FieldError(
-        f"must be a directory below that of the application, such as uploads, not {quote_input(value)}", hint
+        f"must be a subdirectory of the application's directory, such as uploads, not {quote_input(value)}", hint
     )
 
 
@@ -292,7 +294,10 @@ def check_document_root(value: str) -> str:
     package_prefix = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
     if folder := _normalize_relative_path(value.removeprefix(package_prefix)):
         return package_prefix + folder
-    hint = "name the folder with index.php, such as `public` or `.` inside `source`, or /usr/share/NAME for a package"
+    hint = (
+        "name the folder that contains index.php: a path relative to `source`, such as `public` or `.`, "
+        "or /usr/share/NAME for a package"
+    )
     raise FieldError(f"must be the site's document root, not {quote_input(value)}", hint)
 
 
@@ -353,5 +358,7 @@ Command = Annotated[str, AfterValidator(check_length), AfterValidator(check_comm
 # A complete shell command line.
 ShellCommand = Annotated[str, AfterValidator(check_length), Field(min_length=1)]
 Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', not beginning with a digit")]
-ImageVariable = Annotated[str, matching(IMAGE_VARIABLE, "letters, digits and '_', not beginning with a digit")]
+ImageVariable = Annotated[
+    str, matching(IMAGE_VARIABLE, "letters, digits, '_' and '.', beginning with a letter or '_'")
+]
 Text = Annotated[str, AfterValidator(check_length), WithJsonSchema({"type": ["string", "number", "boolean"]})]

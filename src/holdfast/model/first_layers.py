@@ -60,7 +60,7 @@ def first_layer_records(spec: Spec) -> Iterator[tuple[str, str]]:
 
 
 def _has_own_secrets(layer: Layer, vault: Mapping[str, str]) -> bool:
-    """Return whether the vault has secrets under a layer's name. Such a layer has used another engine until now."""
+    """Return whether the vault has secrets under a layer's name, left from an engine that the layer used before."""
     return any(name.startswith(f"{layer.kind}-{layer.name}/") for name in vault)
 
 

@@ -32,12 +32,12 @@ def _is_unencrypted_private_key(text: str) -> bool:
     return True
 
 
-ANY = KeyFormat("a key", bool, "put the key into it")
-PASSWORD = KeyFormat("just a password", re.compile(".+").fullmatch, "write it on one line, and nothing else")
+ANY = KeyFormat("a key", bool, "put the key into the file")
+PASSWORD = KeyFormat("just a password", re.compile(".+").fullmatch, "write only the password, on a single line")
 TOKEN = KeyFormat(
     "just the secret",
     re.compile(r"(?![A-Za-z_]+=[^=])[^\s\"']+").fullmatch,
-    "write it without a name, quotes or spaces",
+    "write the value without a NAME= prefix, quotes or spaces",
 )
 TSIG = KeyFormat(
     "a TSIG key", re.compile(r"(?s)\bkey\s.*\{(?=.*algorithm\s).*secret\s").search, "tsig-keygen writes such a file"

@@ -41,7 +41,7 @@ class MailService(Section):
     user: Annotated[str, matching("[!-~]*", "one word")] = Field(
         default="", description="The login name. If it is set, the server must offer TLS with a valid certificate."
     )
-    password: str = Field(default="", description="File beside the cluster file, with the password.")
+    password: str = Field(default="", description="The file with the password, beside the cluster file.")
     ca: str = Field(default="", description="For a mail server of your own: file with its CA's certificate (PEM).")
     domains: tuple[Domain, ...] = Field(
         default=(),

@@ -33,7 +33,7 @@ PAGE_PORT = 8443
 
 
 class MonitoringOptions(Options):
-    """Options that every engine of metrics has."""
+    """Options that all metrics engines share."""
 
     page: Page = Field(default=Page(), description="Settings of the web console.")
     runbook_url: WebUrl = Field(

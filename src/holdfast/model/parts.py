@@ -222,9 +222,10 @@ class Secret:
     """A password or key, which a design refers to by name only. By default Holdfast generates it.
 
     - ``file``: the user's file from which the value is read instead.
-    - ``set_by_operator``: whether an operator has set the value. Its mark must stand inside a `systemd_value`.
+    - ``set_by_operator``: whether an operator has set the value. Such a value is escaped for systemd, so its mark
+      must be inside a `systemd_value`.
     - ``no_rotation_reason``: why a rotation must skip this generated secret, and what an operator can do instead.
-    - ``variables``: pairs of a name and a text, which may contain marks. The text replaces ``@@NAME@@`` in ``file``.
+    - ``variables``: (NAME, text) pairs. Each text, which may contain marks, replaces ``@@NAME@@`` in ``file``.
     """
 
     name: str
@@ -249,7 +250,7 @@ class Certificate:
 
     - ``purpose``: the kind of service that it grants access to; "" if it only identifies a server. Each purpose has
       its own CA, the value ``pki/ca/PURPOSE.crt``. Without a purpose, the CA is ``pki/ca.crt``.
-    - ``for_browsers``: whether it is shown to browsers, whose users need time to import a new CA.
+    - ``for_browsers``: whether it is presented to browsers. Their users need time to import a new CA.
     """
 
     name: str

@@ -14,7 +14,7 @@ from typing import Any
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, Warnings, by_code
 
-# The remedy if only a `Step` of the design can repair a member. An apply then runs that step, instead of first
+# The remedy for a member that only a `Step` of the design can repair. An apply then runs that step, instead of first
 # waiting for the member to become healthy.
 APPLY_REMEDY = "holdfast apply"
 # The file that lists the probes of a host's members, for `host/health.py`. It must not be named probes.json: the

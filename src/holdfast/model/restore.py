@@ -1,4 +1,4 @@
-"""Recovery targets of point-in-time recovery, as an engine finds them."""
+"""Targets for point-in-time recovery, and the commands with which an engine looks them up."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ LATEST, UNDO, BEFORE_DROP = "latest", "undo", "before-drop"
 
 
 class NoRecoveryTargetError(KnownError):
-    """The recovery target cannot be found; the message says why, and what to write instead."""
+    """The recovery target cannot be found; the message says why, and what to specify instead."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Retention: how far back point-in-time recovery reaches, the same for every database and for files.
+"""Retention: how far back point-in-time recovery reaches. The same setting applies to all databases and to files.
 
 `components/pgbackrest/service/backups.py` expires PostgreSQL's backups and WAL. The backups of files and of other
 databases are expired by `components/restic/service/retention.py`.

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
 from ipaddress import IPv4Network
 from typing import Self
 from zlib import crc32
@@ -18,8 +17,8 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.live_import import LiveImport
 from holdfast.model.mail import MailDomains, MailMode, MailService
 from holdfast.model.memory_budget import MemoryOptions
+from holdfast.model.promises import Promises, SitePromises
 from holdfast.model.rotation import Phase
-from holdfast.model.site_promises import SitePromises
 from holdfast.model.ssh import Ssh
 from holdfast.model.staging import Staging
 from holdfast.model.survivor import LostHost
@@ -92,8 +91,8 @@ class EdgeOptions(Options):
     )
     acme_dns: AcmeDns | None = Field(
         default=None,
-        description="Validates the domains through DNS instead of port 80, which wildcards require. Use `{server, "
-        "key}` for a name server that accepts updates, or `{command, packages, key}` for a provider's API.",
+        description="Validates the domains through DNS instead of port 80. Required for wildcard domains. Use "
+        "`{server, key}` for a name server that accepts updates, or `{command, packages, key}` for a provider's API.",
     )
     max_body_size: BodySize = Field(
         default="64m",
@@ -121,8 +120,8 @@ class ApplicationOptions(DataFolderOptions, Options):
 
     domains: tuple[AppDomain, ...] = Field(
         default=(),
-        description="The application's DNS names, or wildcards such as '*.example.org'; other names get a 404. A "
-        "single application may omit this to answer to any name.",
+        description="The application's DNS names, or wildcards such as '*.example.org'; other names get a 404. If "
+        "there is only one application, you may omit this; it then answers to any name.",
     )
     cache: str = Field(
         default="",
@@ -158,14 +157,6 @@ class ApplicationOptions(DataFolderOptions, Options):
 
 class ShardedOptions(Options):
     """Base for sharded engines: there is no leader, and clients connect to all servers."""
-
-
-class Durability(StrEnum):
-    """What a commit waits for. The names are those of Oracle Data Guard's protection modes."""
-
-    PERFORMANCE = "performance"
-    AVAILABILITY = "availability"
-    PROTECTION = "protection"
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,15 +225,6 @@ class Layer:
     def name_hash(self, limit: int) -> int:
         """Hash the layer's name to a number below ``limit``. Adding or removing other layers does not change it."""
         return crc32(self.name.encode()) % limit
-
-
-@dataclass(frozen=True, slots=True)
-class Promises:
-    """The promised limits on outage time and on the loss of acknowledged data."""
-
-    rto_s: float
-    rpo_s: float
-    durability: Durability
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,7 +126,7 @@ class SqlTerms(Terms):
       account that can access only the database NAME, and reads the password from stdin. With ``drop NAME`` it removes
       that account; after a trial import it also removes the database.
     - ``migrations``: the program that runs migrations; None if the database cannot record which release ran them.
-    - ``default_port``: the port that clients use if they are told none.
+    - ``default_port``: the port that clients use if none is specified.
     - ``max_sessions``: the limit on concurrent sessions per server.
     - ``all_write``: whether every server takes writes. Several servers may then pass the ``leader`` check, and each
       client should prefer the nearest.
@@ -186,7 +186,7 @@ class WalTerms(Terms):
 @stored_keys(receiver_title="receiver", recovery_title="recovering", login_program="login", ping_hex="knock")
 @dataclass(frozen=True, slots=True)
 class FailoverTerms(Terms):
-    """A database whose leader holds a key in the dcs (etcd), as the failover watcher on its host must know it.
+    """What the failover watcher needs to know about a database whose leader holds a key in the dcs (etcd).
 
     - ``prefix``: the common prefix of the database's keys in the dcs, such as its leader key.
     - ``unit``: the database's systemd unit.

@@ -36,9 +36,9 @@ class S3(OffsiteStorage):
     """A bucket of any object storage that speaks the S3 protocol."""
 
     endpoint: Server = Field(description="HTTPS endpoint, such as s3.eu-central-1.amazonaws.com or NAME:PORT.")
-    bucket: Bucket = Field(description="The bucket. It must exist; backups are in a folder with the cluster's name.")
+    bucket: Bucket = Field(description="An existing bucket. Backups are stored in a folder named after the cluster.")
     region: Word = Field(default="us-east-1", description="The bucket's region; most self-hosted stores ignore it.")
-    access_key: Word = Field(description="The name of the access key.")
+    access_key: Word = Field(description="The access key ID.")
     secret_key: str = Field(min_length=1, description="File beside the cluster file with the access key's secret.")
     ca: str = Field(default="", description="For a self-hosted store: the file with its CA certificate (PEM).")
 
@@ -95,8 +95,8 @@ class BackupOptions(Options):
 
     to: tuple[BackupDestination, ...] = Field(
         default=(),
-        description="Repositories, each with a complete set of backups. By default two hosts of the layer keep "
-        "them. Hosts that run no database and serve no visitors are preferred, then the database hosts.",
+        description="Where backups are stored. Each repository has a complete set. The default is two hosts of the "
+        "layer: preferably hosts that run no database and serve no visitors, otherwise database hosts.",
     )
     keep: Days = Field(
         default=DEFAULT_RETENTION, description="Retention: how far back point-in-time recovery reaches."
@@ -104,7 +104,7 @@ class BackupOptions(Options):
     schedule: TimeOfDay = Field(default="02:30", description="When the daily backup begins (UTC).")
     check: Mapping[str, str] = Field(
         default_factory=dict,
-        description="Queries for the restore test, by database name. A result must not be empty, 0 or false.",
+        description="Queries for the restore test, by database name. The test fails on an empty, 0 or false result.",
     )
 
 

@@ -58,8 +58,8 @@ class CacheTerms(Terms):
     ``checks`` identify the primary. Each check is a pair: a request to send over TLS, and the start of the
     primary's response.
 
-    ``has_plain_clients``: whether its application connects without TLS, and logs in with the password alone.
-    ``default_port``: the port that clients use if they are told none.
+    ``has_plain_clients``: whether the cache's application connects without TLS, and logs in without a user name.
+    ``default_port``: the port that clients use if none is specified.
     """
 
     kind: ClassVar[str] = "cache"
@@ -160,7 +160,7 @@ class PublicCertificateTerms(Terms):
     - ``challenges``: the folder with ACME challenge responses.
     - ``export_argv``: prints the certificate with its key, or nothing if none has been issued.
     - ``adopt_argv``: reads the output of another cluster's ``export_argv``. This cluster then serves that
-      certificate until it has a better one.
+      certificate until it can order its own.
     """
 
     kind: ClassVar[str] = "public-certificate"

@@ -18,16 +18,16 @@ AGES_S = (*range(0, 20, 2), *(round(20 * 1.12**step) for step in range(63)))
 ABANDONED_AFTER_S = 1.0
 # The status that the edge logs if the client has closed the connection before the response.
 CLIENT_CLOSED = 499
-# The durations from which a request counts as slow, in three degrees.
+# The minimum durations for three degrees of slowness.
 SLUGGISH_S, SLOW_S, VERY_SLOW_S = 0.2, 0.6, 2.0
 # An application is failing if at least this share, and this number, of its present requests get no proper answer.
 FAILING_SHARE, FAILING_COUNT = 0.05, 5
-# The description of a trouble mentions a pause of at least this length.
+# `Trouble.describe` mentions the time since the last affected request if it is at least this long.
 _NOTABLE_PAUSE_S = 12
 
 
 class Outcome(StrEnum):
-    """The ways in which a request can go wrong, the worst first. In messages, a value follows a percentage."""
+    """The ways in which a request can go wrong, the worst first. Each value completes a phrase like "5 % …"."""
 
     FAILED = "fail"
     ABANDONED = "hang until the client gives up"
@@ -48,7 +48,7 @@ def classify_request(status: int, duration_s: float) -> tuple[Outcome, ...]:
     if status == CLIENT_CLOSED:
         return (Outcome.ABANDONED,) if duration_s >= ABANDONED_AFTER_S else ()
     if status >= 400:
-        # 501 and 505 are no server errors: any client can provoke them with an unknown method or version of HTTP.
+        # 501 and 505 do not count as server errors: any client can cause them with an unknown method or HTTP version.
         is_server_error = status >= 500 and status not in (501, 505)
         return (Outcome.FAILED if is_server_error else Outcome.REFUSED,)
     if status in (301, 302, 307, 308):
@@ -90,8 +90,8 @@ class Trouble:
     - ``onset_age_s``: how long ago the first affected request began. ``count`` requests were affected since.
     - ``share``: their share of the present requests. ``usual_share`` is None if no earlier requests are known.
     - ``statuses``, ``paths``, ``servers``: the most frequent ones among the affected requests, at most three.
-    - ``quiet_s``: the time since the last affected request. If requests are rare, the trouble may still continue.
-    - ``only_client``: if only one client, such as a scanner, is affected while others are served, its address.
+    - ``quiet_s``: the time since the last affected request. With few requests, the trouble may not be over yet.
+    - ``only_client``: the address of the only affected client, such as a scanner, if other clients are served.
     """
 
     outcome: Outcome

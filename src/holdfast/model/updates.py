@@ -91,7 +91,7 @@ class Turn:
     - ``rebooted``: whether the updates required a reboot.
     - ``ignored_members``: the members that were already unhealthy before the turn. No health gate waits for them. An
       entry of the form ``MEMBER UNIT`` ignores only that one unit of the member.
-    - ``standby_counts``: for each component, how many members its leader could rely on before the turn.
+    - ``standby_counts``: for each component, how many standbys were ready for a failover before the turn.
     - ``unhealthy_applications``: the applications that were already unhealthy on some host. Health gates let
       them be degraded on any host, because a broken worker may move from one host to another.
     """

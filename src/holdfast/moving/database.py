@@ -235,7 +235,7 @@ async def run_script(session: BulkSession, script: SqlScript[T], advice_if_lost:
         except RefusedError as error:
             answer = Refusal(str(error))
             if not query.may_fail:
-                script.throw(DumpError(f"{_describe_location(query)}the database refuses it: {error}"))
+                script.throw(DumpError(f"{_describe_location(query)}the database refused a statement: {error}"))
         except UnansweredError as error:
             reason = f"the session with the database was lost ({error}), perhaps because the leader changed"
             raise WireError(f"{reason}. {advice_if_lost}") from error

@@ -52,7 +52,7 @@ for name, text in json.load(sys.stdin).items():
 
 
 class WireShell:
-    """A blocking `Shell` over an SSH connection. Use it from another thread than that of the event loop."""
+    """A blocking `Shell` over an SSH connection. It must not be used from the event loop's thread."""
 
     def __init__(self, wire: Wire) -> None:
         self._wire, self._loop = wire, asyncio.get_running_loop()
@@ -139,7 +139,7 @@ def parse_destination(destination: str, cluster_address: Address) -> Address:
     """Return the address of ``[USER@]HOST[:PORT]``. Raises UsageError.
 
     ``cluster_address`` is the address of one of the cluster's hosts, whose SSH settings are reused. If that host is
-    in a lab (a local test cluster), only the lab's key is offered, so that a test can never close a real site.
+    in a lab (a local test cluster), only the lab's key is offered, so that a test can never take a real site offline.
     """
     if not (match := _DESTINATION.fullmatch(destination)):
         raise UsageError(f"--from {destination}: expected [USER@]HOST[:PORT], as in root@old.example.org")

@@ -76,7 +76,7 @@ def find_refusals(facts: ServerFacts, live_import: LiveImport) -> Iterator[Trap]
     if facts.python_version < (3, 8) or not facts.has_systemd:
         yield Trap("the old server lacks Python 3.8 or systemd", "import a dump instead")
     if facts.is_cluster_host and not live_import.cluster_file:
-        yield Trap("the old server is one host of a Holdfast cluster", "give --from the file of that cluster")
+        yield Trap("the old server is one host of a Holdfast cluster", "pass that cluster's file to --from")
     if live_import.folders and not facts.has_rsync:
         yield Trap("the old server has no rsync", "install it there: apt-get install rsync")
     forbids_tunnels = facts.sshd.get("allowtcpforwarding") in ("no", "remote")
@@ -88,17 +88,19 @@ def find_refusals(facts: ServerFacts, live_import: LiveImport) -> Iterator[Trap]
     for record_folder, closed_names in facts.closed_sites.items():
         if imported_names.intersection(closed_names):
             problem = "an earlier cutover has closed this site, so its data is older than that of its new cluster"
-            yield Trap(problem, f"to go back to it, run on the old server: python3 {record_folder}/run reopen")
+            yield Trap(
+                problem, f"to reopen the old site, run this on the old server: python3 {record_folder}/run reopen"
+            )
     for name, folder in facts.folders.items():
         other_paths = (other.path for other_name, other in facts.folders.items() if other_name != name)
         if not folder.path:
             yield Trap(f"{live_import.folders[name]} is not a folder on the old server", "correct --files")
         elif is_system_path(folder.path):
-            yield Trap(f"the cutover would close {folder.path} to all users", "name only the folder of the uploads")
+            yield Trap(f"the cutover would lock the system folder {folder.path}", "name only the uploads folder")
         elif folder.file_system.startswith(("nfs", "smb", "cifs")):
             yield Trap(f"other machines could go on writing to {folder.path}", "move it to a local disk first")
         elif folder.is_written_by_root and not live_import.database:
-            yield Trap(f"root writes to {folder.path}, and cannot be stopped", "run the site as another user")
+            yield Trap(f"the cutover cannot stop root writing to {folder.path}", "run the site as another user")
         elif any(other and f"{folder.path}/".startswith(f"{other}/") for other in other_paths):
             yield Trap(f"{folder.path} is part of another imported folder", "name separate folders in --files")
 
@@ -113,7 +115,7 @@ def find_warnings(facts: ServerFacts) -> Iterator[Trap]:
             problem = f"root wrote the newest file in {folder.path}, and the cutover cannot stop root from writing"
             yield Trap(problem, "before the cutover, stop root's jobs, and send all visitors through the cluster")
         if folder.listing_s > SLOW_LISTING_S:
-            problem = f"listing {folder.path} took {folder.listing_s:.0f} s, which may be added to the pause"
+            problem = f"listing {folder.path} took {folder.listing_s:.0f} s, which may lengthen the cutover's pause"
             yield Trap(problem, "move caches out of that folder, or give the cutover a longer --deadline")
 
 

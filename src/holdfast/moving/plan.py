@@ -5,7 +5,7 @@ If an import has been rehearsed, the estimate is based on its duration. Otherwis
 
 from dataclasses import dataclass
 
-# This assumes that the operator has a link of 50 Mbit/s.
+# The assumed upload rate, for an operator whose internet connection has 50 Mbit/s.
 LINK_BYTES_PER_S = 5e6
 # This rate was measured; see "Real data sizes" in docs/measured.md. The rate for dumps is defined by each engine.
 FILES_PER_S = 300.0

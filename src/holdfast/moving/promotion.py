@@ -94,9 +94,9 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
     if any(part.startswith(".") for part in parts[:-1]) or (parts[-1].startswith(".") and parts[-1] != ".htaccess"):
         return "it is hidden"
     if parts[-1].upper() == "HEAD":
-        return "git would take its folder for a repository, and run commands from its settings"
+        return "git would treat its folder as a repository, and run commands from its settings"
     if parts[-1].lower() == VENV_MARKER:
-        return "editors would take its folder for a Python environment, and run what is in it"
+        return "editors would treat its folder as a Python environment, and run what is in it"
     if IGNORED_NAMES.intersection(parts):
         return "it is in a folder that releases leave out, such as node_modules"
     if not 0 <= size_bytes <= MAX_FILE_BYTES:
@@ -118,7 +118,7 @@ def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileI
             continue
         ancestors = {folder for folder in path.parents if folder.is_relative_to(source)}
         if path.is_symlink() or any(map(_is_link_or_file, ancestors - removed_paths)):
-            yield f"{change.name}: its path passes through a link or a file"
+            yield f"{change.name}: part of its path is a link, or a file where a folder is needed"
         elif any((folder / VENV_MARKER).exists() for folder in ancestors):
             yield f"{change.name}: it is in a Python environment, which would run it on this computer"
         elif path.is_dir() and not removed_paths.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
@@ -129,7 +129,7 @@ def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileI
             if local_digest:
                 yield f"{change.name}: you have changed it, too"
             elif not is_built:
-                yield f"{change.name}: you have removed it, too"
+                yield f"{change.name}: you have removed it from your source folder"
 
 
 def _is_link_or_file(path: Path) -> bool:

@@ -61,7 +61,7 @@ def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
         # zipfile looks for the index at the end of the file. In a truncated archive it may find the index of a nested
         # archive instead. None of the members then starts at offset 0.
         if all(member.header_offset != 0 for member in members):
-            raise zipfile.BadZipFile("it ends with the index of another archive, which is one of its files")
+            raise zipfile.BadZipFile("its own index is missing; only that of a nested archive was found")
         # With other compression methods, Python does not limit the decompressed size of one piece.
         if any(member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for member in members):
             raise DumpError("the zip archive is not compressed with deflate: unpack it first")
@@ -85,7 +85,7 @@ def _open_with_zstd(file: IO[bytes]) -> Iterator[IO[bytes]]:
     try:
         process = subprocess.Popen(("zstd", "-dcq"), stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     except OSError as error:
-        raise DumpError("the file is compressed with zstd: install that program on this computer") from error
+        raise DumpError("the file is compressed with zstd: install zstd on this computer") from error
     with process:
         assert process.stdout
         try:

@@ -309,7 +309,7 @@ def split_name(name: str) -> list[str]:
     """Return the components of an entry's path. Raises DumpError if it leads out of its folder."""
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if ".." in parts:
-        raise DumpError(f"{name} would lie outside of the folder: this archive is not loaded")
+        raise DumpError(f"{name} would be unpacked outside the target folder, so this archive is refused")
     return parts
 
 
@@ -352,7 +352,9 @@ async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...])
     token, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
         if folder.member.host not in fleet.wires:
-            raise WireError(f"{fleet.unreachable[folder.member.host]}; that host would miss the imported files")
+            raise WireError(
+                f"{fleet.unreachable[folder.member.host]}; that host would not receive the imported files"
+            )
     try:
         for folder in folders:
             if await _run_script(fleet.wires[folder.member.host], folder, _MARK_SCRIPT, token):
@@ -366,7 +368,7 @@ async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...])
 async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
     """Return how many bytes an import may add beside the existing files. Raises WireError."""
     used, available, staged = (1024 * int(kb) for kb in (await _run_script(wire, folder, _SPACE_SCRIPT)).split())
-    # Part of the disk is reserved for databases. A shared folder already subtracts that from its available space.
+    # Part of the disk is reserved for databases. For a shared folder, ``available`` already excludes that part.
     reserve = 0 if folder.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
     return max(0, available + staged - reserve)
 

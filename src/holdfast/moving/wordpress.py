@@ -1,4 +1,4 @@
-"""Inspect an old WordPress site's folder and dump, and copy the site for a cluster. The old folder is only read."""
+"""Inspect an old WordPress site's folder and dump, and copy the site for a cluster. The old folder is not changed."""
 
 import json
 import os
@@ -165,13 +165,13 @@ def read_old_site(folder: Path) -> OldSite:
     if "wp-settings.php" not in names or not any(name.startswith("wp-content/") for name in names):
         raise KnownError(f"{folder} lacks WordPress's wp-settings.php or wp-content/: {MANUAL_ADVICE}")
     if CONFIG not in names:
-        raise KnownError(f"{folder} has no {CONFIG}: copy it there. The old server may keep it one folder up")
+        raise KnownError(f"{folder} has no {CONFIG}: copy it there. On the old server it may be in the parent folder")
     text = _read_latin1(folder / CONFIG)
     constants, prefix = wp_config.read_constants(text), wp_config.table_prefix(text)
     if constants.get("MULTISITE", "false").lower() not in ("false", "0"):
         raise KnownError(f"{folder} is a multisite network: {MANUAL_ADVICE}")
     if prefix is None or "DB_NAME" not in constants:
-        raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix itself: {MANUAL_ADVICE}")
+        raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix directly: {MANUAL_ADVICE}")
     return OldSite(folder, tuple(sorted(names)), tuple(sorted(skipped_names)), prefix, constants)
 
 
@@ -197,7 +197,7 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
     hosts = []
     for url in literal_urls + [urls[name] for name in sorted(urls)]:
         if not (match := _ROOT_URL.fullmatch(url.lower())):
-            raise KnownError(f"WordPress is at {quote_input(url)}, not at the top of a domain: {MANUAL_ADVICE}")
+            raise KnownError(f"WordPress is at {quote_input(url)}, not at the root of a domain: {MANUAL_ADVICE}")
         if match[1] not in hosts:
             hosts.append(match[1])
     for settings_file in filter(_SETTINGS_FILE.fullmatch, site.code_files):
@@ -250,7 +250,8 @@ def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
         is_to_own_name = rule["host"].replace("\\", "").lower() in own_names
         if not is_to_own_name or not _NEGATED_HOST_CONDITION.search(rule[0]) or _ACCESS_RESTRICTION.search(rule[0]):
             return rule[0]
-        return "".join(f"# {line}" for line in ("WordPress does this:\n", *rule[0].splitlines(keepends=True)))
+        note = "Disabled, because WordPress already performs this redirect:\n"
+        return "".join(f"# {line}" for line in (note, *rule[0].splitlines(keepends=True)))
 
     return _REDIRECT.sub(comment_out, text)
 

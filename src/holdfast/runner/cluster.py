@@ -132,7 +132,7 @@ class Cluster:
                     raise
             host, wire = next(iter(fleet.wires.items()))
             storage_names = " and ".join(dict.fromkeys(state_copy.location for state_copy in copies))
-            self.on_event(Event(f"no server has the cluster's state: {host} fetches it from {storage_names}"))
+            self.on_event(Event(f"no server has the cluster's state: {host} is fetching it from {storage_names}"))
             return await state.pull_from_storage(wire, copies, self.vault.read_user_files(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:

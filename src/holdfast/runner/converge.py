@@ -52,7 +52,7 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
     stages = stages_from_first_change(ctx.design, plan)
     removals = [change for change in plan.changes if change.action == "-"]
     readings = await observe_members(ctx, ctx.reachable_members(*chain(*stages)))
-    # Applications go last: if one of them breaks and loses a member, no database or other engine restarts afterwards.
+    # Applications go last, so that no database or other engine restarts while a broken application is a member short.
     separate_names = find_separate_components(ctx.design) if keep_going else []
     for stage in stages:
         names = [name for name in stage if name not in separate_names]
@@ -166,7 +166,7 @@ async def _apply_stage(
             await _run_once_parts(ctx, pending_once, changes)
             continue
         due_changes = {member: select_due_changes(ctx.design, member, pending) for member, pending in changes.items()}
-        # Treat a member as serving if any reading showed it up: one that is down now may come back at any moment.
+        # Treat a member as serving unless all its readings were DOWN: if it was up before, it may be back soon.
         fresh_readings = await observe_members(
             ctx, tuple(member for member in due_changes if _interrupts(due_changes[member]))
         )
@@ -348,7 +348,7 @@ async def restart(ctx: RunContext, component: str) -> None:
     readings = await observe_members(ctx, members)
     for member in sorted(members, key=lambda member: _change_order(ctx.design, member, readings)):
         units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
-        changes = [Change(member, key_of(unit), "~", Effect.RESTART, description="asked for") for unit in units]
+        changes = [Change(member, key_of(unit), "~", Effect.RESTART, description="requested") for unit in units]
         await _change_alone(ctx, member, changes)
 
 
@@ -384,7 +384,7 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
 
 
 async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], **ledger_entries: str) -> None:
-    """Remove files and units that the design no longer has. Each host adds ``ledger_entries`` to its state file."""
+    """Remove files and units that the design no longer has. Each host adds ``ledger_entries`` to its ledger."""
 
     def make_request(host: str) -> dict[str, Any]:
         keys = [change.key for change in removals if change.member.host == host]

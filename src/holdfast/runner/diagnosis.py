@@ -67,7 +67,7 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
 def _find_new_errors(lines: Iterable[LogLine], onset: datetime) -> tuple[Event, ...]:
     """Return the most severe kinds of error that first appear around ``onset``, even if they match no symptom."""
     start, end = onset - NEW_CAUSE_GAP, onset + OUTAGE_GAP
-    # A template groups similar lines. Its times are sorted newest first.
+    # A template groups similar lines. Its times are sorted newest first, so times_s[-1] is its first occurrence.
     templates = group_lines(
         (line.at.timestamp(), f"{line.unit} on {line.host}", line.level, line.text)
         for line in lines

@@ -27,7 +27,7 @@ from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.root_causes import units_of
 from holdfast.wire.base import Wire
 
-# How much of the access log is read for each bucket of time. A line has about 400 bytes.
+# How much of the access log is sampled for each time interval (bucket). A line has about 400 bytes.
 STATUS_SAMPLE_BYTES, DIAGNOSIS_SAMPLE_BYTES = 12 * 1024, 48 * 1024
 # Logs are read from this long before the onset, because a cause may be logged before any request is affected.
 ONSET_MARGIN_S = 10.0
@@ -118,7 +118,7 @@ async def examine(cluster: Cluster) -> Examination:
         now_s = traffic[0].at_s if traffic else time.time()
         inspections = design.hook_results(lambda engine: engine.diagnostics.inspections)
         calls = {host: _list_calls(design, host, inspections, now_s, onset_age_s) for host in fleet.wires}
-        # The collectors and the status run in sequence. In parallel, they would time out on a busy host, and would
+        # Run the collectors first, then the health probes. In parallel, they would time out on a busy host, and would
         # measure each other's load.
         answers, failures = await _collect(fleet, calls)
         status = await cluster.status(thorough=True, fleet=fleet)

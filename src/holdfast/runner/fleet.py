@@ -30,7 +30,9 @@ from holdfast.runner.preflight.system import explain_failure
 from holdfast.wire.base import Wire, WireError
 
 OUTDATED_WARNING = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
-UNVERIFIED_RELEASE_WARNING = "an earlier version of Holdfast unpacked this release: holdfast apply checks its files"
+UNVERIFIED_RELEASE_WARNING = (
+    "an earlier version of Holdfast unpacked this release without recording checksums: run holdfast apply to check it"
+)
 
 T = TypeVar("T")
 Connect = Callable[[str], Awaitable[Wire]]
@@ -274,7 +276,7 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
 def find_unlisted_backups(
     design: Design, excluded_hosts: frozenset[str], listed_backups: Iterable[BackupListing]
 ) -> list[str]:
-    """Return the databases and files missing from `list_backups`: never backed up, or their listing failed."""
+    """Return the databases and files that `list_backups` omits, as they have no backup or could not be listed."""
     return sorted(expected_backups(design, excluded_hosts) - {backups.database for backups in listed_backups})
 
 

@@ -134,7 +134,7 @@ def _probed_units(ctx: RunContext, member: Member) -> tuple[str, ...]:
 
 
 def _raise_if_disconnected(fleet: Fleet, awaited_hosts: set[str]) -> None:
-    """Raise GateError if all awaited hosts are disconnected. Reconnecting would not help: the lock is lost, too."""
+    """Raise GateError if all awaited hosts are disconnected. Reconnecting would not restore the lost lock."""
     if awaited_hosts and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited_hosts):
         raise GateError(
             f"lost the connection to {', '.join(sorted(awaited_hosts))}. "
@@ -225,7 +225,7 @@ def _describe_pending(pending: Mapping[Member, Reading]) -> str:
 def _describe_reading(reading: Reading) -> str:
     if reading.reason:
         return reading.reason
-    return f"{reading.role} only" if reading.role else str(reading.state)
+    return f"its role is {reading.role}" if reading.role else str(reading.state)
 
 
 async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], headline: str) -> str:

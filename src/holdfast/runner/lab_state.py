@@ -16,7 +16,7 @@ from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 # The subfolder into which the state of a removed lab is moved.
 FORMER_LAB = "former-lab"
-LAB_COPY_HINT = "a lab needs a folder of its own, which holdfast lab copy FOLDER creates"
+LAB_COPY_HINT = "a lab needs a folder of its own. Create one with holdfast lab copy FOLDER"
 # These commands only observe, so their runs do not count as changes to real servers.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
 # These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.
@@ -50,7 +50,7 @@ def is_left_by_lab(folder: Path) -> bool:
 def refuse_real_state(folder: Path) -> None:
     """Raise UsageError if a lab would use the state of real servers."""
     if knows_real_servers(folder):
-        first_step = "run holdfast lab down, which keeps that state; " if has_lab(folder) else ""
+        first_step = "first run holdfast lab down (that state is kept); " if has_lab(folder) else ""
         raise UsageError(f"{folder} holds the state of real servers: {first_step}{LAB_COPY_HINT}")
 
 

@@ -43,7 +43,7 @@ from holdfast.runner.examination import (
 )
 from holdfast.runner.symptom import COINCIDENCE_S, MISMATCH_PENALTY, Symptom, find_symptom
 
-# The weight of a change at the onset. A decisive measurement outweighs it only at a stage after the router.
+# The weight of a change made at the onset. A decisive measurement outweighs it only if its stage is past the router.
 CHANGE_AT_ONSET = DECISIVE + Stage.ROUTER
 # The weight of a surge of requests. It outweighs the queues that the surge causes, but not an unhealthy service.
 NEW_LOAD = SICK_SERVICE - 4
@@ -58,7 +58,7 @@ _REMEDIES = {
 }
 _EDGE_LIMITS = {
     "413": "they are larger than `max_body_size`",
-    "429": "their client exceeds `requests_per_minute`, or a limit on its connections",
+    "429": "the client exceeds `requests_per_minute` or its connection limit",
     "507": "too little disk space is left for uploads",
 }
 # systemd logs these lines for every timer.
@@ -209,7 +209,7 @@ def _weigh_suspects(symptom: Symptom, examination: Examination) -> Iterator[Lead
 
 
 def _weigh_logs(symptom: Symptom, logs: Iterable[LogSummary]) -> Iterator[Lead]:
-    """Yield the templates that are new or much more frequent since the onset."""
+    """Yield a lead for each log template that is new or much more frequent since the onset."""
     groups = group_by_key(((log.source, re.sub(r"\d+", "", log.message)), log) for log in logs)
     for group in groups.values():
         log = _sum_over_hosts(group)
@@ -231,7 +231,7 @@ def _weigh_logs(symptom: Symptom, logs: Iterable[LogSummary]) -> Iterator[Lead]:
 
 
 def _sum_over_hosts(logs: list[LogSummary]) -> LogSummary:
-    """Return one template's summary for all hosts, under the host with the most lines."""
+    """Merge the hosts' summaries of one template. The result names the host that logged the most lines."""
     return replace(
         max(logs, key=lambda log: log.count),
         count=sum(log.count for log in logs),
@@ -282,7 +282,7 @@ def _weigh_log(symptom: Symptom, log: LogSummary, stage: Stage) -> int | None:
 
 
 def _weigh_changes(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
-    """Yield the changes before the onset, and the manual edits (drift) and unit overrides still in place."""
+    """Yield leads for changes before the onset, and for manual edits (drift) and unit overrides still in place."""
     onset_age_s = symptom.onset_age_s
     new_errors = (log for log in examination.logs if log.severity is Severity.ERROR and log.pause_s is None)
     first_error_age_s = max((log.first_age_s for log in new_errors if log.count >= 3), default=0.0)
@@ -319,7 +319,7 @@ def _weigh_changes(symptom: Symptom, examination: Examination) -> Iterator[Lead]
 
 
 def _find_effects(change: Change, examination: Examination) -> Iterator[str]:
-    """Yield the likely effects of a change: suspects about the overridden unit, and the member's bad state."""
+    """Yield the likely effects of a change: suspects that name the overridden unit, and an unhealthy member."""
     # The description of an override begins with the name of its unit.
     subject = f"{change.description.split()[0]} on {change.host} "
     for _, _, observation in examination.observations:
@@ -357,7 +357,7 @@ def _weigh_surges(symptom: Symptom, traffic: Iterable[Traffic]) -> Iterator[Lead
         source = f"{share * 100:.0f} % come from {client}, which sent few or none before"
         if application.is_surging and application.usual_rate:
             factor = application.rate / application.usual_rate
-            summary = f"{application.application} gets {factor:.0f} times its earlier number of requests"
+            summary = f"{application.application} gets {factor:.0f} times as many requests as before"
             summary = f"{summary}; {source}" if client else summary
         elif client and application.shared_troubles:
             summary = f"of the requests to {application.application}, {source}"

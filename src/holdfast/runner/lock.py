@@ -100,8 +100,8 @@ def _describe_owner(owner: str) -> str:
         operator = f"{record['user']} on {record['machine']}"
         activity = f"'holdfast {respell_command(record['command'])}' since {record['since']}"
         if task := record.get("what"):
-            advice = "run the same command to follow the step, or stop it with systemctl stop holdfast-task there"
+            advice = "run the same command to follow the step, or run systemctl stop holdfast-task on that host"
             return f"locked: {operator} began {activity}, and its last step is still running ({task}): {advice}"
-        return f"locked: {operator} runs {activity}"
+        return f"locked: {operator} has been running {activity}"
     except (ValueError, KeyError):
         return "locked by another operator"

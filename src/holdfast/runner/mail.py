@@ -114,7 +114,7 @@ async def _describe_unsent(relays: Relays) -> list[str]:
 
 
 def _hosts_with_relay(design: Design) -> tuple[str, ...]:
-    """Return the hosts of the members that offer a mail service to other members."""
+    """Return the hosts of the members that offer to relay mail for other members."""
     offers = ((member, offer) for member, declaration in design.declarations.items() for offer in declaration.offers)
     return tuple(member.host for member, offer in offers if isinstance(offer.terms, MailTerms))
 

@@ -35,7 +35,7 @@ def is_on_servers(part: Part) -> bool:
 def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for a ``look`` request, in which the server only compares it with what is installed.
 
-    A file is sent as the digest of its content, unless the server must fill in certificates first. For an environment
+    A file is sent as the digest of its content, unless the server must fill in placeholders first. For an environment
     file, the digest of each variable is sent too.
     """
     data = _serialize(part)
@@ -93,5 +93,5 @@ def render_content(file: File, values: Mapping[str, str]) -> str:
 
 
 def server_side_values(file: File, values: Mapping[str, str]) -> list[str]:
-    """Return the names of the placeholders that the server fills in: the certificates, which it renews itself."""
+    """Return the names of the placeholders that the server fills in: its certificates and its own host names."""
     return sorted(name for name in values_in(file.content) if values[name] == value_mark(name))

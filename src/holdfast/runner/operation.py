@@ -24,8 +24,8 @@ class Restart:
     """A step that restarts all members of a component. The other fields are display text, as in `Task`."""
 
     component: str
-    reason: str = "one member at a time, each when the previous one is healthy; a leader switches over first"
-    interruption: str = "each member for a moment"
+    reason: str = "one member at a time, once the previous one is healthy; a leader switches over before its restart"
+    interruption: str = "each member, briefly"
 
     @property
     def description(self) -> str:
@@ -292,7 +292,9 @@ def refuse_changed_leader(
         is_leader(design, member, planned_readings) != is_leader(design, member, current_readings)
         for member in design.members_of(component)
     ):
-        raise RunError(f"the leader of {component} has changed meanwhile; nothing was changed: run the command again")
+        raise RunError(
+            f"{component} lost or changed its leader after planning; nothing was changed: run the command again"
+        )
 
 
 def refuse_takeovers(plan: Plan, has_consent: bool) -> None:

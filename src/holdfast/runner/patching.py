@@ -102,10 +102,10 @@ def _format_updates(updates: Iterable[Update]) -> str:
 
 def _explain_patch(status: PendingUpdates) -> str:
     reasons = (
-        "its last patch run failed and is retried" if status.last_turn.unfinished else "",
+        "its last patch run failed and will be retried" if status.last_turn.unfinished else "",
         _format_updates(status.updates),
-        f"old files are in use by {', '.join(status.outdated_services)}" if status.outdated_services else "",
-        f"it reboots: {status.reboot_reason}" if status.reboot_reason else "it reboots if an update needs that",
+        f"outdated code is still in use by {', '.join(status.outdated_services)}" if status.outdated_services else "",
+        f"it will reboot: {status.reboot_reason}" if status.reboot_reason else "it will reboot if an update needs it",
     )
     return "; ".join(filter(None, reasons))
 

@@ -327,7 +327,7 @@ def _plan_takeover(service: Mapping[str, Any]) -> Change:
     data_note = f"its data stays in {service['folder']}" if service["folder"] else "its files stay"
     description = (
         f"{name} runs{ports} and is not managed by Holdfast: it will be stopped; "
-        f"{data_note}, but {member.name} uses none of it"
+        f"{data_note}, but will not be used by {member.name}"
     )
     return Change(member, f"{FOREIGN_KEY_PREFIX}{service['unit']}", "-", Effect.TAKEOVER, description)
 

@@ -53,5 +53,5 @@ async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     if design:
         ctx.report(f"{step.component} rolls back to release {latest_release[:12]}, which matches its data")
     else:
-        ctx.report(f"{step.component} migrates its data for release {step.release[:12]} again")
+        ctx.report(f"{step.component} runs the migrations of release {step.release[:12]} again")
     await apply_component(replace(ctx, design=design or ctx.design), step.component)

@@ -71,7 +71,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
         engine.membership.rebuild(context),
         description=f"rebuild {member.name} from the other members",
         reason="its current data is moved to quarantine on that host, if the disk can hold both copies",
-        interruption="nothing, but the cluster has one copy of the data fewer until the rebuild is done",
+        interruption="nothing, but the cluster has one less copy of the data until the rebuild is done",
         pending=lambda new_readings: [] if _has_healthy_copy(new_readings[member]) else [member],
         timeout_s=DATA_TIMEOUT_S,
         always_runs=True,

@@ -71,11 +71,11 @@ def describe_release_match(
 
     ``migration_times`` maps each release to the time of its migration, which is taken as the time it went live.
     """
-    migration_note = "its `before_release` command runs again where needed"
+    migration_note = "its `before_release` command runs again if the restored data needs it"
     releases = sorted(migration_times, key=lambda release: migration_times[release])
     later_releases = [release for release in releases if target_time and migration_times[release] > target_time]
     if not later_releases:
-        return f"{layer} is matched to its data: {migration_note}"
+        return f"the release of {layer} is checked against the restored data: {migration_note}"
     earlier_releases = [release for release in releases if release not in later_releases]
     matching_release = max(earlier_releases, key=lambda release: migration_times[release], default="")
     later_text = " and ".join(

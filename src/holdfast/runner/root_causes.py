@@ -34,7 +34,9 @@ _UNIT_RESULT_TEXTS = {
     "timeout": "did not start in time",
     "watchdog": "hung",
 }
-_DISK_FULL_REMEDY = "holdfast apply shows what fills the disk, and frees a reserve to give you time to clean up"
+_DISK_FULL_REMEDY = (
+    "holdfast apply shows what fills the disk, and frees space that Holdfast has set aside, so that you can clean up"
+)
 
 
 @dataclass(frozen=True, slots=True, order=True)

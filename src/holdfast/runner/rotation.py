@@ -19,7 +19,7 @@ from holdfast.runner.plan import Plan
 
 COMMAND = "rotate"
 PHASE_DESCRIPTIONS = {
-    Phase.ACCEPT: "phase 1 of 3: servers accept the new passwords and CAs beside the old ones",
+    Phase.ACCEPT: "phase 1 of 3: servers accept the new passwords and CAs as well as the old ones",
     Phase.SWITCH: "phase 2 of 3: everything uses the new passwords and certificates",
     Phase.REVOKE: "phase 3 of 3: servers refuse the old passwords and certificates",
 }
@@ -79,7 +79,7 @@ def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
 
 
 def _find_restarted_components(before: Design, after: Design, changed_value_names: set[str]) -> tuple[str, ...]:
-    """Return the components with a file that needs a restart, and that changes or contains a changed value."""
+    """Return the components that must restart because one of their files, or a secret in it, changes."""
     components = {
         member.component
         for member, parts in after.parts.items()
@@ -96,9 +96,12 @@ def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
         if secret.no_rotation_reason:
             yield secret.name, secret.no_rotation_reason
         elif secret.file:
-            yield secret.file, "it is your own file. If it holds a secret, replace that and run holdfast apply"
+            yield (
+                secret.file,
+                "you supplied this file. If it holds a secret, change the secret and run holdfast apply",
+            )
     for layer, names in cluster.design.spec.secret_variables.items():
         for name in names:
             yield name, f"you supplied it. Get a new value, then run holdfast secret set {name} --app {layer}"
     for name in cluster.vault.unused_secrets(cluster.design):
-        yield name, "nothing uses it now. If you add its layer again, run another rotation"
+        yield name, "it is not in use. If you add back the layer that used it, run another rotation"

@@ -77,7 +77,7 @@ def plan_site_switch(
     is_new_planned_switch = not is_resuming and not is_other_lost
     if is_new_planned_switch and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
         hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {target_site} --lost {other_site}"
-        raise RunError("\n  ".join((f"{target_site} cannot take over without loss now:", *reasons)) + f"\n{hint}")
+        raise RunError("\n  ".join((f"{target_site} cannot take over without losing data:", *reasons)) + f"\n{hint}")
     first_keeper = min(new_site_readings)
     make_argv = design.components[first_keeper.component].leading.begin_term
     assert make_argv
@@ -140,7 +140,7 @@ def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Ite
         yield f"site {site} is in charge, and has the newest data. {hint}"
     elif unready_hosts := [member.host for member in other_keepers if not _is_serving(readings[member], term)]:
         host_list = ", ".join(unready_hosts)
-        yield f"{other_site} must take writes before {site} leaves, and {host_list} cannot confirm that. {hint}"
+        yield f"cannot remove {site} until {host_list} can confirm that {other_site} takes writes. {hint}"
 
 
 def _make_fence_task(old_site_readings: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
@@ -154,7 +154,7 @@ def _make_fence_task(old_site_readings: Readings, argv: tuple[str, ...], term: T
         min(old_site_readings),
         argv,
         description=f"term {term.number}: {old_site_name} stops serving",
-        reason=f"{min(old_site_readings).host} still answers, and may not learn of the switch from {term.site}",
+        reason=f"{min(old_site_readings).host} still answers, but {term.site} may be unable to notify it",
         interruption=f"nobody can write until {term.site} has taken over",
         pending=lambda current: [member for member in old_site_readings if may_write(current[member])],
     )

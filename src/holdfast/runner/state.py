@@ -315,7 +315,8 @@ def _select_newest(copies: Sequence[_SealedCopy]) -> CurrentFile:
 def _list_copy_warnings(copies: Sequence[_SealedCopy], stamp: Stamp) -> Iterator[str]:
     for copy in copies:
         if not copy.current:
-            yield f"this recovery key does not open the state on {copy.location}: it needs another key or was altered"
+            reason = "that copy was altered, or encrypted with another key"
+            yield f"this recovery key does not open the state on {copy.location}: {reason}"
         elif copy.claimed_stamp.number > stamp.number:
             yield f"{copy.location} claims a newer state than it has: check that server for a compromise"
 

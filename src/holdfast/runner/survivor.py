@@ -93,7 +93,7 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
             output = await ctx.fleet.wires[survivor].run(argv, timeout_s=ASSESS_TIMEOUT_S)
             if output.exit_code:
                 reason = ctx.redact(output.stderr.strip())
-                raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
+                raise RunError(f"layer {layer} cannot be recovered on {survivor}: {reason}; nothing was changed")
             return [f"{layer}: {line}" for line in ctx.redact(output.stdout).splitlines()]
 
         commands = {

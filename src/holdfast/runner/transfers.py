@@ -37,6 +37,7 @@ MAX_PASSES = 5
 # from standard input, and exits a minute after the last one.
 HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
 REPORT_EVERY_BYTES = 100_000_000
+LOCK_WAIT_NOTE = "after any running backup or cleanup has ended"
 GAP_ADVICE = "The backups there may have a gap: run holdfast backup run after this apply"
 # Maps each file name to [size in bytes, modification time in ns].
 Listing = dict[str, list[int]]
@@ -142,7 +143,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
     # Catching up later copies only immutable files. For a history that has none, this second pass is the final copy,
     # so such histories are sorted last to miss as little as possible.
     for source, target in sorted(store_pairs, key=lambda pair: not pair[0].history.immutable_files):
-        ctx.report(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
+        ctx.report(f"copying new files in {source.history.folder} on {source.host}, {LOCK_WAIT_NOTE}")
         async with source.locked():
             await _mirror_until_stable(ctx, source, target)
 
@@ -195,13 +196,12 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
             source = HistoryStore(transfer.source, ctx.fleet.wires[transfer.source], history)
             old_store, new_store = (source, target) if is_forward else (target, source)
             if await old_store.list_files(history.immutable_files):
-                ctx.report(
-                    f"{history.folder} on {new_store.host} catches up with {old_store.host}, "
-                    "once maintenance has ended"
-                )
+                ctx.report(f"{history.folder} on {new_store.host} catches up with {old_store.host}, {LOCK_WAIT_NOTE}")
                 async with old_store.locked(), new_store.locked():
                     for name in await copy_missing_files(ctx, old_store, new_store):
-                        ctx.report(f"{name} on {new_store.host} cannot catch up: its keys differ. {GAP_ADVICE}")
+                        ctx.report(
+                            f"{name} on {new_store.host} cannot catch up: encryption keys differ. {GAP_ADVICE}"
+                        )
             if is_forward and history.backfill_argv:
                 ctx.report(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
                 async with new_store.locked():

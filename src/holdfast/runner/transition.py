@@ -74,7 +74,8 @@ def _parse_layout(text: str) -> Layout:
 def write_layout(folder: Path, layout: Layout) -> None:
     """Write the layout atomically. Raises RunError.
 
-    ``highest_folder_number`` is carried over from the previous layout, because the cluster file does not show it.
+    ``highest_folder_number``, the highest number that an off-site backup folder has ever had, is carried over from
+    the previous layout, because the cluster file does not show it.
     """
     stored_layout = read_layout(folder)
     if previous_layout := stored_layout or read_layout(folder, FORMER_LAYOUT):
@@ -102,7 +103,7 @@ def refuse_layout(folder: Path, design: Design) -> None:
     """
     layout = read_layout(folder)
     refuse_tunnel_switch(layout, design)
-    # After all servers were lost, the former layout counts: restoring the backups needs the same engine versions.
+    # After all servers were lost, check the former layout: restoring the backups needs the same engine versions.
     _refuse_other_debian(layout or read_layout(folder, FORMER_LAYOUT), design)
     if layout and layout.survivor:
         raise RunError(f"holdfast restore --survivor {layout.survivor} was interrupted: run it again first")
@@ -176,8 +177,8 @@ class Transition:
             for member in first_phase.staying_members(name)
         )
         return [
-            f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
-            "Repair it with the previous cluster file first, or switch its host off and remove that host as dead"
+            f"{member.name} must be healthy while others join or leave, but is {reading.state}: {reading.reason}. "
+            "Repair it with the previous cluster file first, or power off and remove its host, using --without"
             for member, reading in sorted((await observe(first_phase.before, fleet, required_members)).items())
             if reading.state is not State.OK
         ]
@@ -360,7 +361,7 @@ def find_returning_hosts(known_hosts: set[str], target: Design, host_states: Map
     """
     new_hosts = (host for host in target.spec.hosts if known_hosts.isdisjoint((host.name, host.address)))
     return [
-        f"{host.name} is new, but still has members from an earlier time in this cluster. Reinstall Debian on it"
+        f"{host.name} is new, but still has members from its earlier use in this cluster. Reinstall Debian on it"
         for host in new_hosts
         if host.name in host_states and host_states[host.name].ledger["units"]
     ]

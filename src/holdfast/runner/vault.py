@@ -276,7 +276,7 @@ class Vault:
         """Return the operator-supplied values of the variables ``names``. Raises VaultError if one is unset."""
         variables = {name: self._values.get(f"{OPERATOR_SECRET_PREFIX}/{layer}/{name.lower()}", "") for name in names}
         if missing := next((name for name, text in variables.items() if not text), ""):
-            raise VaultError(f"{missing}: is missing, see: holdfast secret set {missing} --app {layer}")
+            raise VaultError(f"{missing} is not set: run holdfast secret set {missing} --app {layer}")
         return variables
 
     def read_user_files(self, design: Design) -> dict[str, str]:

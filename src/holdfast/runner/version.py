@@ -18,7 +18,7 @@ def refuse_newer(host: str, applied_by: str) -> None:
     """
     if _parse_version(applied_by) > _parse_version(__version__):
         raise RunError(
-            f"{host} was last applied by Holdfast {applied_by}, and this is Holdfast {__version__}: "
+            f"{host} was last changed by Holdfast {applied_by}, and this is Holdfast {__version__}: "
             f"install {applied_by} or newer. Nothing was changed"
         )
 

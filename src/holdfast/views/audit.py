@@ -89,7 +89,7 @@ def audit_page(audit: Audit) -> str:
 def _report_blocks(audit: Audit) -> Iterator[str]:
     yield f"# {escape_markdown(audit.cluster)}: security audit of {format_minute(audit.audited_at)} UTC"
     yield f"**{capitalize_first(headline(audit))}.**"
-    yield f"Made by Holdfast {audit.holdfast_version}, against the design {audit.digest[:12]}."
+    yield f"Audited by Holdfast {audit.holdfast_version}. The digest of the cluster's design is {audit.digest[:12]}."
     yield "## Findings"
     finding_rows = (
         (finding.severity.label, format_hosts(finding.hosts), finding.message, finding.evidence, finding.remedy)

@@ -22,9 +22,9 @@ from holdfast.views.text import clean, counted, format_list
 _MAX_LISTED_ADDITIONS = 2
 # A diff that is *folded* (shortened) shows at most this many changed lines.
 _MAX_DIFF_LINES = 20
-_FOLD_NOTICE = "Folded: holdfast plan --diff shows all changes inside files, and --verbose also every part."
+_FOLD_NOTICE = "Diffs are shortened: holdfast plan --diff shows them in full, and --verbose also lists every change."
 _RESTART_NOTICE = (
-    "Whenever their peers change, the remaining members may restart one at a time; a leader switches over first."
+    "When a member joins or leaves, the others may restart, one at a time; a leader switches over first."
 )
 _PART_KINDS = ("program", "package", "user", "directory", "archive", "file", "link", "unit", "step")
 

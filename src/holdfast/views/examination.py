@@ -50,7 +50,7 @@ def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Li
         yield make_line(("Far fewer requests are answered than before", "bold"))
         yield remedy_line("if that is unexpected, check DNS, the certificate and the firewall: holdfast runbook")
     elif verdict.others:
-        yield make_line(("No trouble shows in the requests or in the members' health, but see below", "bold"))
+        yield make_line(("The requests and the members' health look normal, but see the findings below", "bold"))
     else:
         yield make_line(("No problem was found", "bold"), ". For a past outage: holdfast diagnose --at TIME")
     for title, kinds, limit in _SECTIONS:
@@ -68,7 +68,7 @@ def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Li
     # List the resource limits that are closest to being reached. While requests are failing or slow, the screen has
     # no space for this list; a limit that is almost reached still appears as a warning.
     if limits and not has_trouble:
-        yield make_line(("Nearest limits", "bold"))
+        yield make_line(("Resources closest to their limits", "bold"))
         yield from (make_line(clean(limit.describe()), indent=2) for limit in limits[:MAX_LIMITS])
 
 
@@ -78,11 +78,11 @@ def _cause_lines(cause: Lead, has_trouble: bool, now_s: float) -> Iterator[Line]
     if not has_trouble:
         title, note = "Main problem", ""
     elif cause.kind == "change":
-        title, note = "Possible cause", " (a change; that it is to blame is not proven)"
+        title, note = "Possible cause", " (a recent change; there is no proof that it caused the problem)"
     elif cause.kind == "log":
-        title, note = "Best lead", " (a log line that is new or more frequent; it may be the cause or an effect)"
+        title, note = "Best lead", " (a log line that is new or more frequent; it may be the cause or a symptom)"
     elif is_evidence_weak:
-        title, note = "Possible cause", " (the evidence is weak: this was measured, but it may be an effect)"
+        title, note = "Possible cause", " (the evidence is weak: this may be a symptom rather than the cause)"
     else:
         title, note = "Most likely cause", ""
     yield make_line((title, "bold"), (note, "dim"))

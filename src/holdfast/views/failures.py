@@ -56,7 +56,7 @@ def _group_lines(costs: Iterable[Cost]) -> Iterator[Line]:
     # Failures that cause the same outages are listed together.
     groups = group_by_key((tuple(cost.outages.items()), cost.failure.name) for cost in costs)
     if not groups:
-        yield make_line("  nothing more")
+        yield make_line("  no additional outages")
     for outages, names in groups.items():
         yield make_line("  ", (format_list(names, MAX_NAMES_PER_GROUP), "bold"), hang=4)
         for name, outage in outages:

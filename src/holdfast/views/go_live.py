@@ -232,7 +232,7 @@ def _check_mail(facts: ChecklistFacts) -> Outcome:
 def _check_audit(facts: ChecklistFacts) -> Outcome:
     def judge(record: RunRecord) -> Outcome:
         if not record.results:
-            return Outcome(Result.UNKNOWN, "this folder lacks the results of the last audit")
+            return Outcome(Result.UNKNOWN, "the results of the last audit are not stored in this folder")
         serious_findings = (
             entry for entry in record.results["findings"] if Severity[entry["severity"].upper()] > Severity.LOW
         )
@@ -304,7 +304,8 @@ ITEMS = (
     Item(
         "restore",
         "The off-site backup has passed a restore test",
-        "Run `holdfast backup prove` once per repository; each run tests the next. Files are verified automatically.",
+        "Run `holdfast backup prove` once per repository: it tests them in turn. "
+        "Backups of files are verified automatically.",
         "backups.md",
         _check_restore,
     ),
@@ -332,7 +333,7 @@ ITEMS = (
     ),
     Item(
         "alerts",
-        "Receivers accept alerts",
+        "The alert receivers accept a test alert",
         "List the receivers under `alerts` in the `metrics` layer, apply, and run `holdfast alert test`.",
         "alerts.md",
         _check_alerts,
@@ -353,7 +354,7 @@ ITEMS = (
     ),
     Item(
         "recovery-key",
-        "You can do without this computer",
+        "You can manage the cluster without this computer",
         "Write down what `holdfast secret recovery-key` prints. Copy `cluster.yaml` and the files that it names.",
         "people.md",
     ),
@@ -366,7 +367,7 @@ ITEMS = (
     Item(
         "capacity",
         "The servers can carry your busiest hour",
-        "Compare its traffic with what `holdfast drill load` measures, and leave room for a server that is down.",
+        "Compare your peak traffic with what `holdfast drill load` measures. Allow for one server being down.",
         "load-tests.md",
     ),
     Item(

@@ -26,7 +26,7 @@ def check_lines(
         yield f"the secrets of {live_import.application} are replaced with those in the old cluster"
     yield f"visitors of the cluster are forwarded to {live_import.site_url} until the cutover"
     yield "\nChanges on the old server, which holdfast app import --abort undoes:"
-    yield f"  + a key in the authorized_keys of {live_import.ssh_user}, which makes the cluster's hosts root there"
+    yield f"  + a key in the authorized_keys of {live_import.ssh_user}, which gives the cluster's hosts root access"
     yield f"  + a program in {live_import.old_folder}, and a systemd unit that reopens the site if a cutover fails"
     database_changes = database.changes if database else ()
     for change in database_changes:
@@ -44,8 +44,8 @@ def trap_lines(traps: Iterable[Trap]) -> Iterator[str]:
 def next_step_lines(live_import: LiveImport, spec: Spec) -> Iterator[str]:
     """Yield the steps that the operator takes while the cluster replicates the old server's data."""
     option = f" --app {live_import.application}" if len(spec.of_kind("app")) > 1 else ""
-    yield f"{live_import.application} follows {live_import.address}, also while this computer is off. Next:"
-    yield "  1. holdfast status shows the progress of the copy, and then its lag"
+    yield f"{live_import.application} replicates from {live_import.address}, even while this computer is off. Next:"
+    yield "  1. holdfast status shows the progress of the copy, and then the replication lag"
     yield f"  2. point the site's DNS records to the cluster, which forwards visitors to {live_import.site_url}"
     yield "     (the old site should trust the headers X-Forwarded-For and X-Forwarded-Proto from the edge hosts)"
-    yield f"  3. when the old records have expired: holdfast app import --cutover{option}"
+    yield f"  3. when the old DNS records have expired: holdfast app import --cutover{option}"

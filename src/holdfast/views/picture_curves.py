@@ -22,7 +22,7 @@ _START_OFFSET, _END_OFFSET, _CONTROL_OFFSET = 8, 6, 4
 class AttachmentPoints:
     """The points where curves attach to boxes. A box has one point for each component that it is linked to.
 
-    The points of an edge are sorted by the row of the other component, so that curves rarely cross.
+    The points on each side of a box are sorted by the row of the other component, so that curves rarely cross.
     """
 
     def __init__(self, layout: PictureLayout, links: Iterable[Link]) -> None:

@@ -31,7 +31,7 @@ def describe_recommendation(proposal: Proposal) -> Iterator[str]:
     if advice := _advise_against_cluster(proposal):
         yield advice
     if proposal.cluster and not proposal.refusals:
-        lead_in = "If you build anyway: a" if advice else "A"
+        lead_in = "If you build anyway, a" if advice else "A"
         yield f"{lead_in} {proposal.cluster.name} meets your goals on paper."
     opening = "No plan fits these answers, because" if proposal.cluster else "Holdfast does not fit you, because"
     for refusal in proposal.refusals:
@@ -62,7 +62,9 @@ def _advise_against_cluster(proposal: Proposal) -> str:
     cheapest = min(candidates, key=lambda alternative: alternative.monthly_with_wages(prices), default=None)
     if cheapest is None or cheapest == proposal.cluster:
         return (
-            f"{no_cluster}, unless a goal can change." if proposal.cluster and proposal.cluster.missed_goals else ""
+            f"{no_cluster}, unless you can relax one of your goals."
+            if proposal.cluster and proposal.cluster.missed_goals
+            else ""
         )
     opening = f"Take a {cheapest.name} instead" if cheapest.by_holdfast else f"{no_cluster}, or take {cheapest.name}"
     caveat = f" However, {'; '.join(dict(cheapest.missed_goals).values())}." if cheapest.missed_goals else ""
@@ -82,8 +84,8 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
     yield f"Servers: {sizes}, for {load} and the data of the next {format_months(answers.horizon_s)}."
     costs = ", ".join(f"{item} {prices.format_price(price)}" for item, price in cluster.costs) or "nothing"
     yield (
-        f"Price: about {prices.format_price(cluster.monthly_price)} a month ({costs}; prices of {prices.date}, "
-        f"without tax), and {cluster.labour_hours} hours of work."
+        f"Price: about {prices.format_price(cluster.monthly_price)} a month ({costs}; prices from {prices.date}, "
+        f"without tax), and {cluster.labour_hours} hours of work a month."
         + (f" That excludes the servers that you have ({answers.existing})." if answers.existing else "")
     )
     outage = "until it is repaired" if isinf(cluster.outage_s) else f"up to {format_rough_duration(cluster.outage_s)}"
@@ -92,9 +94,9 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
         "a year, including updates and one failure of power or network."
     )
     if (move_s := move_outage_s(answers)) > LIVE_MOVE_S:
-        yield f"Moving in: offline once for about {format_rough_duration(move_s)}, to import a dump."
+        yield f"Moving in: one outage of about {format_rough_duration(move_s)}, while a database dump is imported."
     elif move_s:
-        yield "Moving in: writes pause for seconds, if you are root on the old server over SSH."
+        yield "Moving in: writes pause for seconds, given root SSH access to the old server."
     if conditions := list(_list_conditions(answers, cluster)):
         yield f"This plan holds only if {join_names(conditions)}."
 

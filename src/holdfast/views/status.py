@@ -26,7 +26,7 @@ MODE_DESCRIPTIONS: Mapping[str, str] = {
     Mode.MAINTENANCE: "visitors get the maintenance page; to end that: holdfast app maintenance off --app {app}",
 }
 _RUNBOOK_HINT = "troubleshooting, step by step: holdfast runbook"
-_DIAGNOSE_HINT = "holdfast diagnose looks for the cause"
+_DIAGNOSE_HINT = "to find the cause: holdfast diagnose"
 
 # The subject of a problem starts with this prefix if the problem concerns a whole host.
 _HOST_PREFIX = "host "

@@ -144,13 +144,10 @@ def _draw_entry_point(design: Design, layout: PictureLayout, status: Status | No
     # The arrow to the holder of the floating address is drawn last, so that it lies on top.
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
         yield _draw_entry_arrow(box, layout.cards[host], host, holds_vip=host == holder)
-    ports_by_kind = {
-        kind: numbers
-        for member in public_members
-        for kind, numbers in offered_ports(design, member.component).items()
-    }
+    offers = (offer for member in public_members for offer in design.declarations[member].offers if offer.public)
+    ports_by_kind = group_by_key(dict.fromkeys((offer.kind, offer.port) for offer in offers))
     port_summary = "; ".join(
-        f"{kind}: port {format_list([str(port) for port in numbers])}" for kind, numbers in ports_by_kind.items()
+        f"{kind}: port {format_list([str(port) for port in sorted(ports)])}" for kind, ports in ports_by_kind.items()
     )
     yield group(
         rect(box, "door", 25),

@@ -7,7 +7,8 @@ from rich.text import Text
 
 from holdfast.design.design import Design
 from holdfast.model.grouping import group_by_key
-from holdfast.model.spec import Host, Promises
+from holdfast.model.promises import Promises
+from holdfast.model.spec import Host
 from holdfast.views.page import columns
 from holdfast.views.picture import collect_links, find_public_members, row_components, system_components
 from holdfast.views.text import counted, format_hosts, format_list, unique, wrap_into_rows
@@ -44,10 +45,10 @@ def format_spread(design: Design) -> str:
 
 
 def format_promises(promises: Promises) -> str:
-    """Return the promises in one line: ``writes back within 30 s, loss of at most 5 s (maximum availability)``."""
+    """Return the promises in one line: ``writes resume within 30 s, loss of at most 5 s (maximum availability)``."""
     loss_limit = f"loss of at most {promises.rpo_s:g} s" if promises.rpo_s else "no loss of acknowledged writes"
     loss = "loss unbounded" if isinf(promises.rpo_s) else loss_limit
-    return f"writes back within {promises.rto_s:g} s, {loss} (maximum {promises.durability.value})"
+    return f"writes resume within {promises.rto_s:g} s, {loss} (maximum {promises.durability.value})"
 
 
 def list_zones(design: Design) -> tuple[str, ...]:

@@ -40,7 +40,7 @@ def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text
     name = Text.assemble(STATE_SYMBOLS[state], " ", (application.application, "bold"))
     summary = application.describe_load()
     if application.is_unreachable:
-        summary += "; this computer cannot connect either"
+        summary += "; this computer cannot connect to the site either"
     if not troubles:
         yield name, Text(summary)
     elif with_details:
@@ -52,7 +52,7 @@ def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text
 
 
 def _describe(trouble: Trouble, now_s: float) -> str:
-    # Without a usual share, no earlier requests are known, so the trouble may have begun before its first record.
+    # If ``usual_share`` is None, no earlier requests are known, so the trouble may be older than the records show.
     precision = "at least" if trouble.usual_share is None else "about"
     return f"{trouble.describe()} since {precision} {format_past_time(now_s, trouble.onset_age_s)}"
 

@@ -238,8 +238,8 @@ async def _refuse_other_port(address: Address, connection: asyncssh.SSHClientCon
     port = _decode(result.stdout).strip().rpartition(" ")[2]
     if port != str(address.port):
         raise WireError(
-            f"{address}: ~/.ssh/config leads to port {port or 'unknown'} of its sshd, and the firewall opens only "
-            f"{address.port}: set `ssh.port` in the cluster file to the port on which sshd listens"
+            f"{address}: with your ~/.ssh/config, connections reach sshd on port {port or 'unknown'}, but the "
+            f"firewall opens only port {address.port}: set `ssh.port` in the cluster file to sshd's port"
         )
 
 

@@ -35,7 +35,7 @@ def apply_plan(
     all (False). ``take_over`` allows the plan to stop conflicting services that Holdfast did not install.
     """
     spec = cluster.design.spec
-    require_all_hosts(plan, "nothing was changed; --without leaves a host out")
+    require_all_hosts(plan, "nothing was changed; use --without to skip a host")
     show(plan_lines(plan, diffs))
     warn_of_unreleased_source(cluster.file, spec)
     if spec.rotation:
@@ -51,7 +51,7 @@ def apply_plan(
             say("Write the recovery key on paper (holdfast secret recovery-key): another computer will need it")
     elif plan.unfinished:
         perform(cluster, Operation(command, (plan,)), yes=True)
-        say("the last command was interrupted: the cluster's state on the servers is now up to date")
+        say("the last command was interrupted; the servers' copy of the cluster's state has now been updated")
     # An apply also finishes a rollback that was interrupted.
     for layer in spec.sources:
         Releases.beside(cluster.file).end_rollback(layer)
@@ -104,7 +104,7 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
                 inputs = "files, build settings or environment" if recipe.finish else "files or build settings"
                 say(f"{source.path}: its {inputs} changed after {live_release} was built: run {command}")
             else:
-                say(f"{source.path} is not {live_release}: {command} puts it live")
+                say(f"{source.path} differs from {live_release}: run {command} to deploy it")
 
 
 def release_argument(spec: Spec, layer: str) -> str:
@@ -157,7 +157,7 @@ def remove_from_servers(cluster: Cluster, yes: bool) -> None:
     file, design = cluster.file, cluster.design
     refuse_during_live_import(design.spec, layer="", operation="removing the cluster")
     plan = asyncio.run(cluster.plan())
-    require_all_hosts(plan, "nothing was removed; --without leaves a host out")
+    require_all_hosts(plan, "nothing was removed; use --without to skip a host")
     if plan.moves:
         raise RunError(
             f"{file} lists different hosts than the running cluster has: "

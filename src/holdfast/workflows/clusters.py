@@ -59,7 +59,7 @@ def refuse_during_live_import(spec: Spec, layer: str, operation: str) -> None:
         if not layer or layer == application or may_be_app_database:
             raise UsageError(
                 f"{operation} is not possible while {application} follows an old server; "
-                "first end that with holdfast app import --cutover or --abort"
+                "first end the live import with holdfast app import --cutover or --abort"
             )
 
 
@@ -244,8 +244,8 @@ def is_lab(file: Path) -> bool:
 def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """Return the public and floating addresses in a lab's cluster file that lead to real servers.
 
-    There are none if the file has no lab. There are also none if the lab simulates a hosting provider. Such a lab
-    can be reached only through ``holdfast lab outside``; without that command, LabError is raised.
+    There are none if the file has no lab. There are also none if the lab simulates a hosting provider. For such a
+    lab, LabError is raised unless this process runs under ``holdfast lab outside``.
     """
     if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
@@ -272,7 +272,8 @@ def refuse_outside_services(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use an external service, such as off-site storage."""
     if violations := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(
-            f"{file}: in a lab, {', and '.join(violations)}: remove that from the file, or use a holdfast lab copy. "
+            f"{file}: in a lab, {', and '.join(violations)}: remove that from the file, "
+            "or work on a copy made by holdfast lab copy. "
             "If the file is now meant for real servers, first run holdfast lab down"
         )
 

@@ -64,9 +64,9 @@ def translate_compose_files(
     text = f"{first_file(cluster_name(file), cluster_servers, layers=layers_text)}\n{footer}"
     _create_files({file: text} | {file.parent / path: content for path, content in translation.files.items()})
     show("\n".join(report_lines))
-    say(f"wrote {file}, with this list at its end. From now on, edit that file: the Compose file is not read again.")
+    say(f"wrote {file}, including the notes above. From now on, edit that file: the Compose file is not read again.")
     if not servers:
-        say("The file uses lab addresses: write your servers under `hosts`, and a free address as `vip`.")
+        say("The file uses lab addresses: list your servers under `hosts`, and set `vip` to an unused address.")
     if EXAMPLE_DOMAIN in layers_text:
         say(f"Replace {EXAMPLE_DOMAIN} with your domain.")
     try:

@@ -37,7 +37,10 @@ from holdfast.workflows.existing_data import COMMAND, back_up_database, back_up_
 from holdfast.workflows.following import with_live_import
 from holdfast.workflows.following_check import open_old_server
 
-CUTOVER_HINT = "the servers finish a pause by themselves, or reopen the old site. Run the same command to continue"
+CUTOVER_HINT = (
+    "if the site is already paused, the servers will complete the cutover or reopen the old site on their own. "
+    "Run the same command to continue"
+)
 # How long one "watch" call waits for the old server's record to change.
 WATCH_TIMEOUT_S = 5.0
 PROGRESS_INTERVAL_S = 2.0
@@ -110,9 +113,9 @@ def abort_import(file: Path, app: str, without: Sequence[str], yes: bool) -> Non
     if not (running_import := _open_import(file, app, without, yes)):
         return
     layer, address = running_import.layer.name, running_import.live_import.address
-    say(f"visitors who come through the cluster will find the site closed: DNS must point to {address} first")
-    outcome = "keep its incomplete copy" if running_import.is_old_server_lost else "delete its copy"
-    confirm(f"Stop following {address}, and {outcome} in {layer}?", yes)
+    say(f"after the abort, the cluster no longer forwards visitors to the old site: point DNS to {address} first")
+    outcome = "keep the incomplete copy" if running_import.is_old_server_lost else "delete the copied data"
+    confirm(f"Stop copying from {address}, and {outcome} in {layer}?", yes)
     with on_interrupt("run the same command to continue"):
         if not running_import.is_old_server_lost:
             asyncio.run(_request_abort(running_import))
@@ -120,8 +123,8 @@ def abort_import(file: Path, app: str, without: Sequence[str], yes: bool) -> Non
     _remove_importer(running_import)
     if running_import.is_old_server_lost:
         say(f"if {address} returns, run there: {' '.join(running_import.live_import.old_program)} remove")
-        say("to open the copy, remove `closed_until_import`; it may lack the last writes, or whole tables")
-    say(f"done: {layer} no longer follows {address}, and stays closed")
+        say("to use the copied data, remove `closed_until_import`; the latest writes or whole tables may be missing")
+    say(f"done: {layer} no longer copies from {address}, and stays closed to visitors")
 
 
 def _open_import(file: Path, app: str, without: Sequence[str], yes: bool) -> RunningImport | None:
@@ -138,7 +141,7 @@ def _open_import(file: Path, app: str, without: Sequence[str], yes: bool) -> Run
     if plan.unfinished:
         apply_plan(cluster, plan, yes, diffs=False, command=COMMAND)
     elif layer.name not in design.spec.imported_layers:
-        raise UsageError(f"{layer.name} follows no old server: holdfast app import --from HOST begins that")
+        raise UsageError(f"{layer.name} has no live import: start one with holdfast app import --from HOST")
     say(f"the import of {layer.name} has ended")
     return None
 
@@ -164,7 +167,7 @@ async def _commit(running_import: RunningImport, deadline_s: float) -> Record:
             record = await _await_verification(running_import, old_server, record)
         record = await _await_end_of_pause(old_server, record)
     if record.state != cutover.COMMITTED:
-        hint = "the old site serves, and the cluster follows it. Run the same command to try again"
+        hint = "the old site is in service, and copying continues. Run the same command to try again"
         raise RunError(f"the cutover was cancelled: {clean(record.failure)}\n{hint}")
     return record
 
@@ -230,7 +233,7 @@ async def _await_end_of_pause(old_server: OldServer, record: Record) -> Record:
     give_up_at_s = time.monotonic() + record.pause_limit_s + STALL_S
     while record.state in cutover.PAUSED_STATES:
         if time.monotonic() > give_up_at_s:
-            raise RunError("the old site fails to reopen: on the old server, see journalctl -u 'holdfast-cutover-*'")
+            raise RunError("the old site has not reopened: on the old server, see journalctl -u 'holdfast-cutover-*'")
         record = await old_server.call(Record, "watch", known=record, timeout_s=WATCH_TIMEOUT_S)
     return record
 
@@ -243,10 +246,10 @@ async def _request_abort(running_import: RunningImport) -> None:
                 record = await old_server.call(Record, "abort", LONG_TIMEOUT_S)
     except WireError as error:
         raise WireError(
-            f"{error}\nIf it is lost for good, add --without {running_import.live_import.address}"
+            f"{error}\nIf the old server is lost for good, add --without {running_import.live_import.address}"
         ) from error
     if record and record.state == cutover.COMMITTED:
-        raise RunError("too late, the cluster takes the writes: finish with holdfast app import --cutover")
+        raise RunError("too late to abort, the cluster has taken over: finish with holdfast app import --cutover")
 
 
 async def _clean_up(running_import: RunningImport, *, is_committed: bool) -> None:
@@ -255,7 +258,7 @@ async def _clean_up(running_import: RunningImport, *, is_committed: bool) -> Non
     async with cluster.hold_lock(COMMAND) as fleet:
         if fleet.unreachable:
             hint = "run the same command when that host is back, or add --without if it is lost"
-            raise UnreachableError("\n".join((*fleet.unreachable.values(), f"the clean-up remains: {hint}")))
+            raise UnreachableError("\n".join((*fleet.unreachable.values(), f"cannot clean up yet: {hint}")))
         await state.check_up_to_date(fleet, cluster.vault.path.parent)
         # The importer is installed on the hosts that have its settings file, the last argument of its command.
         settings_file = names.command("")[-1]
@@ -265,7 +268,7 @@ async def _clean_up(running_import: RunningImport, *, is_committed: bool) -> Non
         await _run_on_hosts(fleet, hosts, ("systemctl", "stop", names.unit))
         if not is_committed and await _find_hosts_with_file(fleet, hosts, opened_file(running_import.live_import)):
             command = f"holdfast app import --cutover --without {running_import.live_import.address}"
-            raise RunError(f"too late, the cluster takes the writes: finish with {command}")
+            raise RunError(f"too late to abort, the cluster has taken over: finish with {command}")
         subcommand = "keep" if is_committed or running_import.is_old_server_lost else "discard"
         ended_jobs = await _run_on_hosts(fleet, hosts, names.command(subcommand))
         connected_hosts = {member.host for member in running_import.members if member.host in fleet.wires}
@@ -281,7 +284,7 @@ async def _clean_up(running_import: RunningImport, *, is_committed: bool) -> Non
                 )
                 if late_files:
                     count = counted(len(late_files), "file")
-                    say(f"{count} on the old server came too late to be copied: {format_list(late_files)}")
+                    say(f"{count} changed on the old server too late to be copied: {format_list(late_files)}")
 
 
 async def _await_opening(running_import: RunningImport, fleet: Fleet, hosts: list[str]) -> None:
@@ -291,7 +294,7 @@ async def _await_opening(running_import: RunningImport, fleet: Fleet, hosts: lis
     marker = opened_file(running_import.live_import)
     if running_import.is_old_server_lost:
         if not await _find_hosts_with_file(fleet, hosts, marker):
-            raise RunError("no host has seen a commit, so the cluster's copy may be incomplete: use --abort")
+            raise RunError("no host saw the cutover commit, so the cluster's copy may be incomplete: use --abort")
         await _run_on_hosts(fleet, hosts, ("install", "-D", "-m", "644", "/dev/null", marker))
     names = running_import.names
     await _run_on_hosts(
@@ -311,7 +314,7 @@ async def _run_on_hosts(fleet: Fleet, hosts: Sequence[str], argv: Sequence[str])
     for host in hosts:
         output = await fleet.wires[host].run(argv, timeout_s=COMMAND_TIMEOUT_S)
         if output.exit_code:
-            reason = output.stderr.strip().rpartition("\n")[2] or "the importer does not finish; see holdfast status"
+            reason = output.stderr.strip().rpartition("\n")[2] or "the importer did not finish; see holdfast status"
             raise RunError(f"{host}: {reason}\nRun the same command to continue")
         lines += output.stdout.splitlines()
     return lines

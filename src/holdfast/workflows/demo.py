@@ -75,7 +75,7 @@ def _run_power_cut(file: Path, cluster: Cluster) -> DemoResult:
     design, pace = cluster.design, CustomerPace()
     scenario = find_scenario(design, DRILL_NAME)
     scenario = replace(scenario, faults=tuple(replace(fault, hold_s=POWER_OFF_S) for fault in scenario.faults))
-    say(f"    each second, {pace.reads_per_s:g} customers browse and {pace.writes_per_s:g} order")
+    say(f"    each second, {pace.reads_per_s:g} customers browse and {pace.writes_per_s:g} place an order")
     with measurement_lock(file, "demo"), raised_priority():
         drill = asyncio.run(run_drill(environment_of(file, design), scenario, seed=1, shop_only=True))
     return measure_demo(drill, leading_host(design, asyncio.run(cluster.status())), design.spec.promises.rto_s)

@@ -32,7 +32,7 @@ from holdfast.workflows.site_switch import find_unreachable_hosts
 BAD_RELEASE_TIMEOUT_S = 15.0
 MARKER_FILE = "holdfast-drill.txt"
 GOOD_RELEASE_TEXT = "Made by a drill: the live version and this note.\n"
-BAD_RELEASE_TEXT = "Made by a drill: a build that was cut off. The application is not in it.\n"
+BAD_RELEASE_TEXT = "Made by a drill: an incomplete build that lacks the application.\n"
 # A drill appends this comment to a systemd unit file, to cause harmless drift.
 DRIFT_COMMENT = b"# changed by a drill\n"
 
@@ -101,7 +101,7 @@ class _ApplicationMaintenance:
         """Release the live version plus a marker file: the same application with a new digest."""
         await self._require_applied()
         await self._apply_design(self._design_with_sources(self._unpack_with_marker), "release", on_start)
-        return "the same application, released once more"
+        return "the unchanged application was released again"
 
     async def release_bad_version(self, on_start: ChangeCallback) -> str:
         """Release a version without the application's files. Raises RunError if it passes the health gate."""
@@ -111,7 +111,7 @@ class _ApplicationMaintenance:
             await self._apply_design(bad_design, "release", on_start, BAD_RELEASE_TIMEOUT_S)
         except GateError as error:
             await self._apply_design(self.design, "rollback")
-            return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
+            return f"refused ({str(error).splitlines()[0]}), and the previous version was restored automatically"
         raise RunError("a version without the application became healthy: its health check proves nothing")
 
     async def apply(self, on_start: ChangeCallback) -> str:

@@ -36,13 +36,14 @@ from holdfast.workflows.clusters import open_design
 from holdfast.workflows.drill_environment import environment_of, fetch_package_versions, record_experiment
 
 INTERRUPT_MESSAGE = (
-    "the drill's faults are undone now, or at the latest when their timers expire; "
+    "the drill's faults are being undone; any that remain will end when their timers expire; "
     "check the cluster with holdfast status"
 )
 
 # Every report states what it does not prove.
 LIMITS = (
-    "A lab's machines share one kernel, clock and disk. A power cut loses what was not flushed, but tears no sector.",
+    "A lab's machines share one kernel, clock and disk. A simulated power cut loses unflushed data, but never leaves "
+    "a sector partly written.",
     "Testing shows the presence of faults, never their absence.",
 )
 

@@ -105,7 +105,7 @@ def back_up_database(cluster: Cluster, layer: str) -> None:
         steps = plan_backup(cluster.design, datetime.now(UTC), cluster.excluded_hosts).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
-    say(f"the present tables are in the backups: holdfast restore --layer {layer} --to {moment}")
+    say(f"the existing tables are backed up; to recover them: holdfast restore --layer {layer} --to {moment}")
 
 
 def back_up_files(cluster: Cluster, layer: str) -> None:
@@ -116,4 +116,4 @@ def back_up_files(cluster: Cluster, layer: str) -> None:
     steps = plan_backup(cluster.design, datetime.now(UTC), excluded_hosts, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
-    say(f"the present files are in the backups for two days: holdfast restore --layer {layer} --to {moment}")
+    say(f"the existing files can be recovered for two days: holdfast restore --layer {layer} --to {moment}")

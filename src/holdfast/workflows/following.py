@@ -49,7 +49,7 @@ from holdfast.workflows.existing_data import (
 from holdfast.workflows.following_check import check_old_server, open_old_server, ssh_template
 from holdfast.workflows.old_cluster import copy_certificate, copy_secrets, make_cluster_import
 
-RESUME_HINT = "the old site still serves. Run the same command to continue, or holdfast app import --abort"
+RESUME_HINT = "the old site is still online. Run the same command to continue, or holdfast app import --abort"
 _SITE_URL = re.compile(r"(https?)://([\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
 
 
@@ -86,7 +86,7 @@ def start_following(
     record = None if is_new else asyncio.run(_read_record(cluster, live_import))
     if record and (record.is_aborting or record.state == cutover.COMMITTED):
         option = "--abort" if record.is_aborting else "--cutover"
-        raise UsageError(f"this import has ended: finish it with holdfast app import {option}")
+        raise UsageError(f"this import has ended, but its cleanup is unfinished: run holdfast app import {option}")
     if not record or record.state == cutover.PREPARING:
         # The draft is the cluster with the import added. It gets a separate Vault object, because the backups below
         # save the vault of `cluster`, which must not record the import yet.
@@ -101,7 +101,7 @@ def start_following(
             return
         existing_data = asyncio.run(_find_data(cluster, live_import))
         require_replace_option(existing_data, replace_data or not is_new)
-        confirm(f"Make these changes to {live_import.address}, and let {layer.name} follow it?", yes)
+        confirm(f"Make these changes to {live_import.address}, and start replicating it to {layer.name}?", yes)
         if is_new and spec.of_kind("backup"):
             if existing_data.tables:
                 back_up_database(cluster, find_database(cluster.design, layer.name).layer)
@@ -145,11 +145,11 @@ def _require_suitable_cluster(cluster: Cluster, layer: Layer) -> None:
     if spec.sites:
         raise UsageError("a live import does not work with two sites: add the second site after the cutover")
     if not AppOptions.of(layer).closed_until_import:
-        raise UsageError(f"add `closed_until_import: true` to layer {layer.name}, so that it takes no writes yet")
+        raise UsageError(f"add `closed_until_import: true` to layer {layer.name}, to block writes until the cutover")
     if cluster.vault.is_new:
         raise RunError("this folder has no cluster state: run holdfast apply, or holdfast join")
     if has_database(cluster.design, layer.name) and not find_database(cluster.design, layer.name).terms.following:
-        raise UsageError(f"the database of {layer.name} cannot follow another server: import a dump instead")
+        raise UsageError(f"the database of {layer.name} does not support a live import: import a dump instead")
     if layer.name not in spec.live_imports:
         # The apply that installs the importer is not confirmed separately, so it must not interrupt anything else.
         plan = asyncio.run(cluster.plan())
@@ -222,7 +222,7 @@ def _map_folders(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> dic
             raise UsageError(f"--files {text}: give each folder once, as FOLDER=/its/path/on/the/old/server")
         if folder not in AppOptions.of(layer).files or folder == ".":
             raise UsageError(
-                f"{folder} cannot follow a server: import it beforehand, with --files but without --from"
+                f"a live import cannot copy folder {folder}: import it beforehand, with --files but without --from"
             )
         folders[folder] = path
     return folders

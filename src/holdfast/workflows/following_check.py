@@ -98,7 +98,7 @@ async def check_old_server(cluster: Cluster, draft: Cluster, layer: Layer, is_da
             live_import = replace(live_import, site_url=await _find_site_url(cluster, fleet, live_import))
         if live_import.site_url.startswith("https:") and not await _has_certificates(draft, fleet, live_import):
             live_import = replace(live_import, verifies_site=False)
-            problem = "the edge cannot verify the old site's certificate, and will forward visitors without doing so"
+            problem = "the old site's certificate cannot be verified; the edge will forward visitors there anyway"
             warnings.append(Trap(problem, "give the old site a public certificate for all `domains`"))
         refusals += await _check_cluster(draft, fleet, live_import, server)
     for folder in AppOptions.of(layer).kept_folders:
@@ -165,7 +165,7 @@ async def _check_cluster(draft: Cluster, fleet: Fleet, live_import: LiveImport, 
     site_address, _, site_port = live_import.site_url.partition("//")[2].partition(":")
     for hosts, address, port, hint in (
         ([member.host for member in importers], live_import.address, live_import.ssh_port, ""),
-        (design.spec.hosts_of("edge"), site_address, int(site_port), ", or name the old site with --site"),
+        (design.spec.hosts_of("edge"), site_address, int(site_port), ", or give the site's URL with --site"),
     ):
         if cut_off_hosts := await find_cut_off_hosts(fleet, hosts, address, port):
             problem = f"port {port} of {address} cannot be reached from {format_list(cut_off_hosts)}"

@@ -21,7 +21,7 @@ def collect_facts(cluster: Cluster) -> ChecklistFacts:
     file, design, in_lab = cluster.file, cluster.design, is_lab(cluster.file)
     # Results from a former lab in this folder do not apply to the real servers.
     run_records = tuple(record for record in read_run_records(file) if record.run.lab == in_lab)
-    # The cluster without its standby site. Finding that site needs the servers, so it is done only on first use.
+    # The cluster without its standby site. The servers must be asked which site that is, so wait until first use.
     active_cluster = cache(lambda: without_standby(cluster))
     return ChecklistFacts(
         Subject(design, collect_findings(file, design), records=run_records),

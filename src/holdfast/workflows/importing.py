@@ -152,7 +152,9 @@ def run_import(
     # The cluster is not locked during the prompt, so check again.
     current_data = existing_data if yes else asyncio.run(_inspect_target(cluster, dump_import, file_imports))
     if len(current_data.descriptions) > len(existing_data.descriptions):
-        raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the command again for details")
+        raise RunError(
+            f"{layer} received data while you were confirming; nothing was changed. Run the command again for details"
+        )
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         component = design.member_name_for(layer)
         with application_stopped(cluster, component, COMMAND) if has_volumes else nullcontext():
@@ -203,7 +205,7 @@ def _run_trial(
 ) -> None:
     """Try the import without changing the application's data. Raises the same errors as a real import."""
     if read_layout(state_folder(file)) is None:
-        say("Only the database can tell whether it accepts the whole dump: run this again after holdfast apply")
+        say("A trial import needs a running cluster: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
     existing_data = asyncio.run(_inspect_target(cluster, dump_import, file_imports))
@@ -212,7 +214,7 @@ def _run_trial(
         with on_interrupt("the application's data was not changed"):
             result = asyncio.run(_import_dump(cluster, dump_import, replace=bool(existing_data.tables), trial=True))
         _report_result(dump_import, result)
-        say("the database took the whole dump in a trial; the trial's data is removed again")
+        say("the trial import loaded the whole dump; its data is not kept")
 
 
 def _total_sizes(dump_import: DumpImport | None, file_imports: Sequence[FilesImport]) -> tuple[int, int]:
@@ -275,7 +277,7 @@ async def _inspect_target(
     database: Database | None = None
     new_tables: tuple[str, ...] = ()
     async with cluster.hold_lock(COMMAND) as fleet:
-        # Refuse an outdated state folder: it may not record that a colleague has opened the application to visitors.
+        # Refuse an outdated state folder: a colleague may have opened the application to visitors in the meantime.
         await state.check_up_to_date(fleet, cluster.vault.path.parent)
         if dump_import:
             database, new_tables = dump_import.database, (*dump_import.contents.rows, *dump_import.contents.views)
@@ -321,8 +323,8 @@ def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None
         if row_count and table not in loaded_rows:
             say(f"left out, as the table belongs to an extension: {counted(row_count, 'row')} of {table}")
     for statement in result.load_result.refused_parts:
-        say(f"the database rejected this statement, and imported the rest: {statement}")
+        say(f"the rest of the dump was imported, but the database rejected this statement: {statement}")
     if sent_rows != loaded_rows:
-        raise RunError("the tables have other numbers of rows than the dump; do triggers add or remove rows?")
+        raise RunError("the tables' row counts differ from the dump's; do triggers add or remove rows?")
     if any(sent_size != arrived_size for sent_size, arrived_size in result.files.values()):
         raise RunError("the file counts differ from what was sent; is the application already writing files?")

@@ -56,7 +56,7 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     was_applied = (file.parent / ".holdfast/vault.json").exists()
     must_keep_file = file.exists() and (was_applied or not is_unedited(cluster_text(file)))
     if (must_keep_file and given_servers) or (file.exists() and not answers):
-        raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
+        raise KnownError(f"{file} already exists, so init has left it as it is. Next: holdfast check")
     if not answers:
         text = first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS))
         _write_cluster_file(file, text, DEFAULT_ANSWERS, given_servers)
@@ -71,7 +71,10 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
         with _convert_spec_errors():
             proposal, text = propose(answers, prices, name, given_servers)
     show(proposal_lines(proposal))
-    say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
+    say(
+        f"To plan again, edit {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init. "
+        "To answer the questions again, run holdfast init --ask."
+    )
     if text:
         _write_cluster_file(file, text, answers, given_servers)
     elif must_keep_file:
@@ -104,7 +107,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
     file.write_text(add_stamp(text), encoding="utf-8")
     folders = {file.parent / name: app for name, app in app_folders(answers).items()}
-    say(f"wrote {file}, for the code in {format_list([f'{path}/' for path in folders])}.")
+    say(f"wrote {file}, which deploys the code in {format_list([f'{path}/' for path in folders])}.")
     for folder, app in folders.items():
         if not folder.exists():
             _write_sample(folder, app.software.sample, app.layout.root)
@@ -112,7 +115,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= MAX_LAB_HOSTS else "holdfast show design"
     )
     if not servers and answers is not DEFAULT_ANSWERS:
-        say("The file uses lab addresses. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
+        say("The file uses lab addresses. To use real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
     say(f"Next: holdfast check; {'holdfast plan' if servers else commands_without_servers}")
 
 

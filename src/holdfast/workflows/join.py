@@ -39,7 +39,7 @@ def join_cluster(file: Path, backup_folder: Path | None) -> None:
             _trust_host_keys(file, cluster.design.spec)
             for warning in state.warnings:
                 say(warning)
-            say(f"fetched the cluster's state as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
+            say(f"fetched the cluster's state, saved by {state.stamp.by} at {state.stamp.at}. Next: holdfast plan")
             return
     raise WrongKeyError(
         f"{problem}\nset {KEY_VARIABLE} to the output of holdfast secret recovery-key "

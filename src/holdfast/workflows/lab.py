@@ -23,7 +23,7 @@ from holdfast.workflows.clusters import is_lab, refuse_outside_services, state_f
 def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
     """Raise UsageError if the cluster would not work on the lab's network topology, or would call a real provider."""
     if topology is Topology.PUBLIC and not spec.wireguard:
-        raise UsageError(f"{file}: --network public has no private addresses: add `wireguard: true`")
+        raise UsageError(f"{file}: with --network public, hosts have no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
         raise UsageError(f"{file}: with `wireguard`, hosts have public addresses only: use --network public")
     announce = spec.edge.announce
@@ -34,7 +34,7 @@ def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
         if real_addresses := [address for address in addresses if address and IPv4Address(address).is_global]:
             raise UsageError(
                 f"{file}: {real_addresses[0]} is a real address, and `announce` would divert customers from the real "
-                "servers: use a holdfast lab copy"
+                "servers: work on a copy made by holdfast lab copy"
             )
     if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
         raise UsageError(f"{file}: the lab would call the real provider: add `endpoint: {ENDPOINT}` to `announce`")

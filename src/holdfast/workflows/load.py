@@ -50,8 +50,8 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
     target = _find_application(file, design, options.app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
-    # A search for the highest rate keeps a limited number of connections, and never renews them. A test at a fixed
-    # rate must be able to renew its connections, because the floating address may move during the test.
+    # A search for the highest rate keeps a limited number of connections open throughout. A test at a fixed rate
+    # must be able to open new connections, because the floating address may move during the test.
     client = (
         target.client if rate_per_s else replace(target.client, max_connections=MAX_CONNECTIONS, renewal_s=math.inf)
     )
@@ -95,7 +95,7 @@ async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -
     except asyncio.CancelledError:
         tally = visitors.current_tally()
         say(
-            f"until now {tally.failed_count:,} of {tally.request_count:,} requests failed, "
+            f"so far, {tally.failed_count:,} of {tally.request_count:,} requests failed, "
             f"and {tally.late_count:,} more were late"
         )
         raise

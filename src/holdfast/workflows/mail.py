@@ -62,7 +62,7 @@ def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only_h
             if relays.unreachable_hosts == list(hosts):
                 raise RunError(f"no host with a mail relay answers: {join_names(relays.unreachable_hosts)}")
             if relays.unreachable_hosts:
-                say(f"skipped {join_names(relays.unreachable_hosts)}: no answer, or left out")
+                say(f"skipped {join_names(relays.unreachable_hosts)}: unreachable, or excluded with --without")
             return await query(relays)
 
     return asyncio.run(ask())

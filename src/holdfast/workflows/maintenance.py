@@ -41,7 +41,9 @@ def _validate_page(page: str, source: str) -> str:
     if not page.strip():
         raise UsageError(f"{source}: the page is empty")
     if len(page.encode()) > MAX_PAGE_BYTES:
-        raise UsageError(f"{source}: the page exceeds {MAX_PAGE_BYTES // 1024} KiB; link to its images elsewhere")
+        raise UsageError(
+            f"{source}: the page exceeds {MAX_PAGE_BYTES // 1024} KiB; host any images elsewhere, and link to them"
+        )
     return page
 
 
@@ -55,7 +57,7 @@ async def set_maintenance_page(cluster: Cluster, layer: str, page: str) -> Maint
     component = design.member_name_for(layer)
     offers = design.declarations[design.members_of(component)[0]].offers
     if not spec.of_kind("edge") or not any(isinstance(offer.terms, HttpTerms) for offer in offers):
-        raise UsageError(f"{layer} gets no visitors through an edge, so it has no maintenance page")
+        raise UsageError(f"{layer} is not behind an edge, so it has no maintenance page")
     argv = (MAINTENANCE_PROGRAM, "on" if page else "off", component)
     async with connect_to_first(cluster, spec.hosts_of("edge")) as (host, wire):
         result = await wire.run(argv, stdin=page.encode(), timeout_s=SWITCH_TIMEOUT_S)

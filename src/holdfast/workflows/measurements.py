@@ -56,7 +56,7 @@ def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: in
     ]
     if not full_rehearsals:
         return Transfer(expected_bytes)
-    # The size that the user gave for a database does not predict the size of its dump. So unless the dump itself is
-    # at hand, the rehearsal's size is used. For uploads, the user's figure is good enough.
+    # The size that the user gave for a database does not predict the size of its dump. So unless the dump's actual
+    # size is known, the rehearsal's size is used. For uploads, the user's figure is good enough.
     size_bytes = actual_bytes if part == "dump" else expected_bytes
     return Transfer(size_bytes or full_rehearsals[-1].size_bytes, full_rehearsals[-1])

@@ -65,8 +65,8 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     hostname = _site_hostname(design)
     if _needs_lab(file, design):
         say(
-            f"Next: sudo holdfast lab up, and {RERUN_HINT}. "
-            "Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
+            f"Next: sudo holdfast lab up, then {RERUN_HINT}. "
+            "Or give your servers' addresses: holdfast app move FOLDER DUMP ADDRESS..."
         )
         return
     cluster = open_cluster(file)
@@ -75,7 +75,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
         _import_data(file, site, dump_import, DumpRewriter(site, origin, hostname), yes)
         say(f"the site is open at https://{hostname}/")
     else:
-        say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
+        say("the site is already open, so nothing was imported; add --replace to import the dump and the uploads")
     if wordpress.REHEARSAL in file.read_text():
         say(f"this is a rehearsal, so WordPress's cron is disabled: see `schedule` in {file}")
 
@@ -92,17 +92,19 @@ def follow_site(file: Path, folder: Path, source: str, options: MoveOptions, yes
     site, old_path = _read_old_site(folder, file), f"/{relative_path.rstrip('/')}"
     draft_options = options.with_defaults(_read_previous_options(file)) if file.exists() else options
     if not draft_options.servers:
-        raise UsageError("--from needs your servers: a lab must not take over from a real site")
+        raise UsageError("--from needs your servers' addresses: a lab must not take over from a real site")
     draft = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, draft_options)))
     address = parse_destination(destination, address_of(file, draft.spec, draft.spec.hosts[0].name))
     origin = _fetch_origin(address, site, old_path, find_database(draft, LAYER).dumps)
     if draft_options.host not in ("", origin.hosts[0]):
-        raise UsageError(f"a site that stays online keeps its address, {origin.hosts[0]}: a dump can get another")
+        raise UsageError(
+            f"with --from, the site keeps its address, {origin.hosts[0]}; to change it, move the site from a dump"
+        )
     design = _write_files(file, site, origin, options, replace_data=False)
     cluster = open_cluster(file)
     apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")
     if not is_closed(design, LAYER):
-        say("the site is open already, so its data stays as it is")
+        say("the site is already open, so nothing was imported")
         return
     # Cache folders are not imported, because the site rebuilds their contents.
     folders = (name for name in _app_options(design)["files"] if not name.endswith("cache"))
@@ -123,10 +125,13 @@ def _fetch_origin(address: Address, site: OldSite, old_path: str, dumps: Dumps) 
     try:
         text = asyncio.run(fetch_table())
     except HostError as error:
-        hint = "root needs access to the database there, perhaps by /root/.my.cnf"
+        hint = "root needs access to the database there, for example through /root/.my.cnf"
         raise KnownError(f"the table {table} cannot be read on the old server ({error}): {hint}") from error
     if f"{old_path}/" in text:
-        say(f"{table} names {old_path}, which a live import does not replace: correct those settings afterwards")
+        say(
+            f"some settings in the table {table} contain the old path {old_path}. "
+            "A live import does not rewrite them, so correct them after the cutover"
+        )
     with tempfile.TemporaryDirectory() as temp_dir:
         dump = Path(temp_dir, f"{table}.sql")
         dump.write_text(text)
@@ -149,7 +154,7 @@ def host_of_url(url: str) -> str:
     """Return the host name of a site's address. Raises UsageError if the address has a port or a path."""
     if match := _URL.fullmatch(url.lower()):
         return match[1]
-    raise UsageError(f"the site's address must be like https://www.example.org, without port and path, not {url!r}")
+    raise UsageError(f"the site's address must be a URL with no port or path, like https://example.org, not {url!r}")
 
 
 def _site_hostname(design: Design) -> str:
@@ -167,7 +172,7 @@ def _read_old_site(folder: Path, file: Path) -> OldSite:
     code_dir = file.parent / SOURCE
     if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(code_dir.resolve()):
         raise UsageError(
-            f"{folder} must stay as it is, but the move would write {file} and {code_dir}/: run it in another folder"
+            f"writing {file} and {code_dir}/ would modify the old site's folder {folder}: run this in another folder"
         )
     if file.exists() and not file.read_text().startswith(wordpress.HEADING):
         raise KnownError(f"{file} already exists: run this in an empty folder, or see docs/how-to/move-in.md")
@@ -238,15 +243,18 @@ def _copy_site_code(site: OldSite, origin: Origin, code_dir: Path) -> None:
         )
         return
     changed_files = wordpress.copy_code(site, origin, code_dir)
-    say(f"{code_dir}/ has the site's code, with new settings in {', '.join(changed_files)}")
+    say(f"copied the site's code to {code_dir}/, and adjusted the settings in {', '.join(changed_files)}")
     if site.skipped_names:
-        say(f"left out, as links or special files: {format_list(site.skipped_names)}")
+        say(f"left out, as they are links or special files: {format_list(site.skipped_names)}")
     if site.backups:
-        say(f"left out, as they look like backups; copy real downloads into {code_dir}/: {format_list(site.backups)}")
+        say(
+            f"left out, as they look like backups: {format_list(site.backups)}. "
+            f"If the site offers any of them for download, copy those into {code_dir}/"
+        )
     if site.tool_files:
         say(
-            "left out, as your development tools might run them; "
-            f"copy what the site needs into {code_dir}/: {format_list(site.tool_files)}"
+            f"left out, as your development tools might run commands from them: {format_list(site.tool_files)}. "
+            f"If the site needs any of them, copy those into {code_dir}/"
         )
     if wordpress.OBJECT_CACHE in site.names:
         say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
@@ -263,7 +271,7 @@ def _warn_of_old_address(site: OldSite, origin: Origin, hostname: str, code_dir:
     if old_hostname == hostname:
         return
     if paths := tuple(wordpress.find_mentions(code_dir, site.code_files, old_hostname)):
-        say(f"these files in {code_dir}/ still name {old_hostname}: {format_list(paths)}")
+        say(f"these files in {code_dir}/ still mention {old_hostname}: {format_list(paths)}")
 
 
 def _needs_lab(file: Path, design: Design) -> bool:
@@ -290,4 +298,4 @@ def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: D
     if rewriter.skipped_counts:
         values = counted(rewriter.skipped_counts.total(), "value")
         locations = format_list(tuple(rewriter.skipped_counts))
-        say(f"the old address or folder was kept in {values} that a replacement would damage, in {locations}")
+        say(f"the old address or folder was kept in {values} (in {locations}), as replacing it would damage data")

@@ -47,7 +47,7 @@ def make_cluster_import(cluster: Cluster, layer: Layer, old_file: Path) -> LiveI
         if folder.member.host == host and folder.local_copy
     }
     if not host or len(local_copies) < len(AppOptions.of(layer).files):
-        hint = "see holdfast status there, and use holdfast switchover"
+        hint = "in the old cluster, check holdfast status and move the leader with holdfast switchover"
         raise RunError(
             f"{old_file}: the leader of {database.layer} must be on a host with the shared folders; {hint}"
         )
@@ -79,11 +79,11 @@ def _find_obstacles(cluster: Cluster, old_cluster: Cluster, layer: Layer) -> Ite
     """
     spec, name = old_cluster.design.spec, layer.name
     if old_cluster.vault.is_new or old_cluster.vault.id == cluster.vault.id:
-        yield "that folder must have the state of another running cluster; never copy .holdfast to the new one"
+        yield "this file must belong to another running cluster; never copy its .holdfast folder to the new cluster"
     if is_lab(old_cluster.file) != is_lab(cluster.file):
-        yield "a lab and real servers cannot follow each other"
+        yield "a live import between a lab and real servers is not possible"
     if spec.sites or not spec.of_kind("edge") or name not in (other.name for other in spec.of_kind("app")):
-        yield f"the old cluster needs one site, an edge, and an application called {name}"
+        yield f"the old cluster must have a single site, an edge, and an application called {name}"
     options = AppOptions.of(spec.layers[name])
     if not set(options.kept_folders) == set(options.shared_files(spec)) == set(AppOptions.of(layer).files):
         yield f"both clusters must have the same `files` for {name}, all of them shared, and no `volumes`"
@@ -93,7 +93,7 @@ def _find_obstacles(cluster: Cluster, old_cluster: Cluster, layer: Layer) -> Ite
         find_database(design, name).terms.following if has_database(design, name) else None for design in designs
     }
     if not all(support and support.follows_clusters for support in import_supports):
-        yield f"the database of {name} cannot follow a cluster: use holdfast app export, and import the dump"
+        yield f"the database of {name} cannot replicate from a cluster: use holdfast app export, and import the dump"
 
 
 def copy_secrets(cluster: Cluster, live_import: LiveImport) -> None:
@@ -120,12 +120,12 @@ async def copy_certificate(cluster: Cluster, live_import: LiveImport) -> None:
     sources, targets = _find_certificate_terms(old_cluster), _find_certificate_terms(cluster)
     if not (sources and targets):
         return
-    warning = "visitors will get certificate errors until this cluster has ordered its own"
+    warning = "visitors will get certificate errors until this cluster has ordered its own certificate"
     async with old_cluster.require_fleet() as fleet:
         outputs = [await wire.run(sources[host].export_argv) for host, wire in fleet.wires.items() if host in sources]
     bundle = next((output.stdout for output in outputs if output.stdout and not output.exit_code), "")
     if not bundle:
-        say(f"the old cluster has handed over no public certificate: {warning}")
+        say(f"could not export the old cluster's public certificate: {warning}")
         return
     async with cluster.require_fleet() as fleet:
         # A host that is down fetches the certificate from the others when it returns.
@@ -133,7 +133,7 @@ async def copy_certificate(cluster: Cluster, live_import: LiveImport) -> None:
             output = await fleet.wires[host].run(targets[host].adopt_argv, bundle.encode())
             if output.exit_code:
                 reason = clean(output.stderr.strip().rpartition("\n")[2])
-                say(f"{host} has not taken the old cluster's certificate ({reason}): {warning}")
+                say(f"{host} could not install the old cluster's certificate ({reason}): {warning}")
 
 
 def _find_certificate_terms(cluster: Cluster) -> dict[str, PublicCertificateTerms]:

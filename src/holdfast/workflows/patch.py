@@ -29,7 +29,7 @@ from holdfast.workflows.changes import perform
 from holdfast.workflows.clusters import resolve_application
 from holdfast.workflows.drill_environment import find_lab
 
-_ALL_HOSTS_NEEDED = "nothing was changed: patching takes one host out of service, so all must be up"
+_ALL_HOSTS_NEEDED = "nothing was changed: patching takes one host out of service, so all hosts must be up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +86,8 @@ def _load_vulnerability_lists(cluster: Cluster, folder: Path | None) -> Vulnerab
     """Load the vulnerability lists, and warn of each list that is missing or outdated."""
     lists = asyncio.run(load_newest_lists(cluster.file, cluster.design.spec.debian, folder))
     for name, reason in lists.errors.items():
-        date_note = f" since {lists.dates[name]:%Y-%m-%d}" if name in lists.dates else ""
-        say(f"no data on exploited or remote vulnerabilities{date_note} ({reason})")
+        date_note = f" after {lists.dates[name]:%Y-%m-%d}" if name in lists.dates else ""
+        say(f"no data on exploited or remotely exploitable vulnerabilities{date_note} ({reason})")
     return lists
 
 
@@ -122,7 +122,7 @@ async def _plan_patches(
             updates = records.parse(PendingUpdates, await patching.call_patch_tool(wire, "pending", request))
         except records.MalformedError as error:
             raise HelperError(
-                "its answer cannot be read; holdfast apply brings Holdfast's program there up to date"
+                "its answer cannot be read; run holdfast apply to update Holdfast's program on that host"
             ) from error
         _warn_of_vulnerabilities(host, updates, exposure)
         return updates
@@ -170,7 +170,7 @@ def _warn_of_vulnerabilities(host: str, pending: PendingUpdates, exposure: Mappi
 
     ``exposure`` maps each source package to its vulnerabilities.
     """
-    for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
+    for kind, label in (("exploited", "known to be exploited"), ("remote", "exploitable over the network")):
         if affected_packages := [
             f"{package} ({format_list(names_by_kind[kind], limit=3)})"
             for package, names_by_kind in exposure.items()

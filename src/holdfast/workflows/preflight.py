@@ -36,7 +36,7 @@ def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
     if result.blocks_apply:
         raise UnfitError(
             "nothing was changed; fix the problems above, and verify with holdfast check servers. "
-            "If a refusal is wrong, add --skip-preflight to holdfast apply or holdfast host replace"
+            "To override a mistaken check, add --skip-preflight to holdfast apply or holdfast host replace"
         )
 
 

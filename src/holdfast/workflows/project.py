@@ -121,7 +121,7 @@ def refuse_existing_file(file: Path) -> None:
     """Raise KnownError if the cluster file exists, unless `init` wrote it and it was neither edited nor applied."""
     was_applied = os.path.lexists(file.parent / ".holdfast/vault.json")
     if os.path.lexists(file) and (was_applied or not is_unedited(cluster_text(file))):
-        raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
+        raise KnownError(f"{file} already exists, so init did not overwrite it. Next: holdfast check")
 
 
 def write_project_files(project: Project, kind: ProjectKind, file: Path, destination: Destination) -> bool:
@@ -135,7 +135,7 @@ def write_project_files(project: Project, kind: ProjectKind, file: Path, destina
     edge_options = _plan_domain(plan, destination)
     layers = complete_layers(plan.list_layers(project), servers, destination.offsite)
     if "backup" in layers and destination.servers and not destination.offsite:
-        plan.to_do.append("Backups stay on the servers. Add a place elsewhere: docs/how-to/backups.md.")
+        plan.to_do.append("Backups stay on the servers. Add off-site storage: see docs/how-to/backups.md.")
     text = first_file(cluster_name(file), servers, layers=format_layers(layers), edge_options=edge_options)
     check_generated_file(text)
     new_names = _create_missing_files(project.folder, plan.new_files)
@@ -175,8 +175,11 @@ def _create_missing_files(folder: Path, texts: Mapping[str, str]) -> list[str]:
     new_names = []
     for name, text in texts.items():
         path = folder / name
-        if os.path.lexists(path) or not path.resolve().is_relative_to(folder):
+        if os.path.lexists(path):
             say(f"{name} exists, and stays as it is.")
+            continue
+        if not path.resolve().is_relative_to(folder):
+            say(f"{name} was not written, because its path leads out of this folder.")
             continue
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8")

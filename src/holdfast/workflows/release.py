@@ -69,7 +69,7 @@ def _select_source(file: Path, spec: Spec, app: str) -> Source:
             f"{file}: no layer has a source directory; to install an application's package, run holdfast apply"
         )
     if app and app not in spec.sources:
-        raise UsageError(f"{file}: no layer {app} has a source directory; choose from: {app_names}")
+        raise UsageError(f"{file}: {app} is not a layer with a source directory; choose from: {app_names}")
     if not app and len(spec.sources) > 1:
         raise UsageError(f"which application? --app takes one of: {app_names}")
     return spec.sources[app or next(iter(spec.sources))]
@@ -131,7 +131,7 @@ def _roll_out(
     subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
     build_missing_artifacts(cluster)
-    with on_interrupt(f"{resume_hint}; a running `before_release` command will finish"):
+    with on_interrupt(f"{resume_hint}; if `before_release` is running, it will run to completion"):
         try:
             asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
         except RunError as error:
@@ -179,7 +179,7 @@ def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
     interrupted_members = (change.member for change in plan.changes if change.is_intrusive)
     other_members = sorted({member.name for member in interrupted_members if member.component != app_component})
     if other_members:
-        raise RunError(f"there are other changes to make first ({', '.join(other_members)}): holdfast apply")
+        raise RunError(f"there are other changes to make first ({', '.join(other_members)}): run holdfast apply")
 
 
 def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:

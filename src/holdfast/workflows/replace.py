@@ -28,7 +28,7 @@ def replace_hosts(
     replaces_all = {host.name for host in design.spec.hosts} == set(hosts)
     if replaces_all:
         refuse_without_backups(design, cluster.vault)
-        data_origin = "none of the old servers is left: the databases come from their backups"
+        data_origin = "none of the old servers is left: the databases will be restored from backups"
     else:
         refuse_irreplaceable(design, hosts, cluster_of(cluster.file, design, cluster.gate_timeout_s, without=hosts))
         data_origin = "the new members rejoin the cluster and copy the data from the other hosts"
@@ -74,10 +74,10 @@ def refuse_without_backups(design: Design, vault: Vault) -> None:
     """Raise RunError if there are no off-site backups to restore to new servers, or no key to decrypt them."""
     if not design.state_copies():
         raise RunError(
-            "none of the old servers would be left, and the file names no off-site storage that has their data"
+            "none of the old servers would be left, and the cluster file names no off-site storage to restore from"
         )
     if not vault.path.exists():
-        raise RunError("this folder does not know the key of the backups: holdfast join gets it")
+        raise RunError("the key that decrypts the backups is not in this folder: run holdfast join to fetch it")
 
 
 def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes: bool) -> None:
@@ -92,7 +92,7 @@ def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes
         raise RunError(f"{address} shows the SSH host key {key.fingerprint}, not {expected}")
     known_keys = KnownKeys(address.known_keys_file)
     if known_keys.get(address.address) == key.line:
-        say(f"{address.host} shows the SSH host key that is known: continuing an interrupted replacement")
+        say(f"the SSH host key of {address.host} is already trusted: continuing an interrupted replacement")
         return
     if not fingerprints and not address.host_key:
         say(f"the machine at {address.destination} shows the SSH host key {key.fingerprint}")

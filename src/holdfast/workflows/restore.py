@@ -153,7 +153,7 @@ def _find_repositories(
         return local_repos
     folder_repos = [repo for repo in asyncio.run(cluster.backups(folder=folder)) if repo.database == layer]
     if not folder_repos:
-        raise RunError(f"no server could list the folder {folder}: does holdfast plan show changes?")
+        raise RunError(f"no server could list the folder {folder}: check holdfast plan for unapplied changes")
     hint = f"\nthe backups were read from the folder {folder}: check the value of --from"
     refuse_target_outside_backups(options.target, folder_repos, hint)
     # Unlike this site's repositories, those in another site's folder do not reach up to the present.
@@ -183,8 +183,8 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
     else:
         show_and_perform(cluster, operation, yes)
     if options.missing_only:
-        say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
-        say("if files are still missing, use --to with a time when they existed")
+        say("any restored files are listed above. If files are still missing, they may have been deleted")
+        say("before the backup was taken: use --to with a time when they existed")
     else:
         say(f"done. To undo this: holdfast restore --layer {layer} --undo")
 
@@ -196,7 +196,7 @@ def _restore_as_copy(
     copy_plan = plan_restored_copy(
         cluster.design, engine, target, datetime.now(UTC), readings, cluster.excluded_hosts
     )
-    say(f"the copy is of {describe_recovery_target(target)}")
+    say(f"the copy will be restored to {describe_recovery_target(target)}")
     show_and_perform(cluster, Operation(command, (copy_plan.task,)), yes)
     address = address_of(cluster.file, cluster.design.spec, copy_plan.task.member.host)
     say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy_plan.open_argv)}")
@@ -267,7 +267,7 @@ def restore_warnings(target_time: datetime | None, repositories: list[BackupList
         last_gap_start = format_local_and_utc(max(filter(None, gap_starts)))
         remedy = f"choose {last_gap_start} or earlier, or a time after the next backup"
         warnings.append(
-            f"every repository has a gap before the recovery target, so this will probably fail: {remedy}"
+            f"every repository has a gap in its log before the recovery target, so this will probably fail: {remedy}"
         )
     return warnings
 
@@ -298,7 +298,7 @@ def describe_consequence(target: RecoveryTarget, layer: str) -> str:
     if target.at is None:
         return summary
     age = _format_duration((datetime.now(UTC) - target.at).total_seconds())
-    return f"{summary}\nwhat was written since then ({age}) will be removed; the backups keep it"
+    return f"{summary}\ndata written since then (the last {age}) will be removed, but stays in the backups"
 
 
 def describe_recovery_target(target: RecoveryTarget) -> str:

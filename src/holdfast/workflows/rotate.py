@@ -46,8 +46,8 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
         # Replace the recovery key first: the old key must never decrypt a copy of the state with the new secrets.
         cluster.vault.forget_recovery_key()
         say(
-            "from phase 1 on, only this folder has the new recovery key: "
-            "write the key down once that phase has begun (holdfast secret recovery-key)"
+            "the new recovery key takes effect in phase 1, and only this folder will have it: "
+            "write the key down as soon as that phase has begun (holdfast secret recovery-key)"
         )
 
     def cluster_for(design: Design) -> Cluster:
@@ -90,7 +90,7 @@ def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]
     yield from _describe_kept_secrets(cluster)
     if any(certificate.for_browsers for certificate in cluster.design.certificates()):
         days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
-        yield f"Browsers that trust the old CA work for up to {days} more days: give them the new CA, {path}"
+        yield f"Install the new CA, {path}, in browsers: those with only the old CA stop working within {days} days"
     if not keep_recovery_key:
         yield "Write the recovery key on paper (holdfast secret recovery-key), and give it to colleagues and CI jobs"
     yield "Next, on the other operators' computers: holdfast join"

@@ -42,19 +42,19 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     unreachable_hosts = find_unreachable_hosts(readings)
     unreachable_names = ", ".join(sorted(unreachable_hosts))
     # The time at which each stage of the switch was reached, for the summary below.
-    first_stage = f"gave up on {unreachable_names}" if unreachable_hosts else "all hosts answered"
+    first_stage = f"gave up waiting for {unreachable_names}" if unreachable_hosts else "all hosts answered"
     milestones = {first_stage: time.monotonic()}
     operation = plan_site_switch(
         design, new_site, other_site_lost, readings, lambda name: milestones.setdefault(name, time.monotonic())
     )
     show_and_perform(replace(cluster, excluded_hosts=unreachable_hosts), operation, yes)
-    timings = "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())
-    say(f"since the command began: {timings}")
+    timings = "; ".join(f"{name} after {at_s - started_s:.1f} s" for name, at_s in milestones.items())
+    say(f"timings from the start of the command: {timings}")
     site_design = design.at(new_site)
     has_backups = bool(build_backup_start_commands(site_design))
     if has_backups:
         if delayed_hosts := asyncio.run(start_backups(site_design, cluster.connect, unreachable_hosts)):
-            say(f"backups on {', '.join(delayed_hosts)} could not be started now, and wait for their timers")
+            say(f"backups on {', '.join(delayed_hosts)} could not be started now, and will run on schedule")
         else:
             say(f"backups have started at {new_site}")
         say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")

@@ -87,10 +87,10 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
     conflicts = list(promotion.find_conflicts(folder, accepted_changes, private_files(file, spec), has_finish_step))
     if conflicts:
         problem = f"these changes conflict with {source.path}, so nothing was promoted"
-        raise RunError("\n  ".join((f"{problem}; name the paths that you want, or make a new copy:", *conflicts)))
+        raise RunError("\n  ".join((f"{problem}; list the paths to promote, or create a new copy:", *conflicts)))
     promotion.require_free_space(folder, accepted_changes)
     if release_of(file, spec, source) != source.digest:
-        say(f"{source.path} differs from the live release already: those differences will be released, too")
+        say(f"{source.path} already differs from the live release: those differences will be released too")
     if accepted_changes:
         confirm(f"Write these changes into {source.path}?", yes)
         with on_interrupt(f"run holdfast {format_command(spec, layer, 'promote')} again to continue"):
@@ -123,7 +123,7 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
 
 
 def format_command(spec: Spec, layer: Layer, verb: str) -> str:
-    """Return a staging command without the program name; it has --app if there are several applications."""
+    """Return a staging command without the program name, adding --app if there are several applications."""
     return f"staging {verb}" + (f" --app {layer.name}" if len(spec.of_kind("app")) > 1 else "")
 
 
@@ -134,7 +134,7 @@ def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     domain = name.lower() or (old_staging.domain if old_staging else default_domain)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
         reason = f"{name!r} is not a DNS name" if name else f"{layer.name} has no `domains`"
-        raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
+        raise UsageError(f"{reason}: give the copy a domain, as in --name staging.example.org")
     spec_without_copy = replace(
         spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name}
     )
@@ -166,7 +166,7 @@ def _choose_host_and_dump_command(cluster: Cluster, layer: Layer) -> tuple[str, 
             raise RunError(f"staging needs a host that has both {layer.name} and {database_layer}, and there is none")
     if old_staging and old_staging.host in layer.hosts and old_staging.host not in dump_argv_by_host:
         raise RunError(
-            f"{old_staging.host} has the copy, but no database any more: run holdfast staging remove first"
+            f"the copy's host {old_staging.host} no longer runs the database: run holdfast staging remove first"
         )
     # An existing copy stays on its host.
     if old_staging and old_staging.host in dump_argv_by_host:
@@ -201,7 +201,7 @@ def _plan_and_show(cluster: Cluster) -> Plan:
     # been edited.
     if vital_members or (plan.moves and _has_other_member_changes(cluster)):
         raise RunError(
-            f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): holdfast apply"
+            f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): run holdfast apply"
         )
     if not plan.is_empty:
         show(plan_lines(plan, diffs=False))

@@ -29,13 +29,13 @@ def application_stopped(cluster: Cluster, component: str, command: str) -> Itera
     """
     # Run each unit's `verify` command before stopping anything. It fails if a restart would erase files.
     asyncio.run(_run_for_units(cluster, component, command, lambda unit: unit.verify))
-    say(f"stopping {component}; after an interruption, run the same command again to start it")
+    say(f"stopping {component}; if this command is interrupted, run it again to restart the application")
     try:
         asyncio.run(_run_for_units(cluster, component, command, lambda unit: ("systemctl", "stop", unit.name)))
         yield
     except KnownError:
-        # The application must not start while a server is still replacing files for `command`. Taking the lock under
-        # a different command name ensures that, because the lock is then refused.
+        # The application must not start while a server is still replacing files for `command`. During that time the
+        # lock is refused to all other commands, so request it under a different command name.
         with suppress(KnownError):
             asyncio.run(_run_for_units(cluster, component, f"restart {component}", _start_argv))
         raise

@@ -46,7 +46,7 @@ def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: boo
     say(f"{survivor} takes writes again")
     if tasks := backup_tasks(cluster.design, datetime.now(UTC), excluded_hosts=frozenset()):
         perform(cluster, Operation(command, tasks), yes=True)
-    say(f"done: {survivor} is a cluster of one server. To grow, add two empty servers to {file}, and apply")
+    say(f"done: {survivor} is a cluster of one server. To grow it, add two empty servers to {file}, and apply")
 
 
 def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
@@ -104,7 +104,7 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
         former_file = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
         for path, text in ((former_file, old_text), (file.resolve(), new_text)):
             files.replace(path, text, file.stat().st_mode & 0o777)
-        say(f"{file} has only {survivor} now; the former file is {former_file.name}")
+        say(f"{file} now lists only {survivor}; the former file is saved as {former_file.name}")
 
 
 def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
@@ -112,15 +112,15 @@ def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
     lost_hosts, design = {host.name for host in phase.released}, phase.after
     lost_archives = (name for name, hosts in phase.start.archives.items() if lost_hosts.issuperset(hosts))
     for layer in sorted({layer_of(design, name) for name in lost_archives if name in design.components}):
-        yield f"{layer}: its history (backups, logs or metrics) was only on the lost hosts, and begins again"
-    yield "Caches may lack their last changes. Queued mail and unshared files of the lost hosts are lost."
+        yield f"{layer}: its history (backups, logs or metrics) was only on the lost hosts, so it starts empty"
+    yield "Caches may be missing their latest changes. Queued mail and unshared files on the lost hosts are gone."
     if folder := offsite_folder_of(design.spec):
         yield (
-            f"Off-site backups go to the new folder {folder}. The earlier ones stay until you delete them: "
-            f"add --from {phase.start.site_number} to holdfast restore and holdfast backup list."
+            f"Off-site backups go to the new folder {folder}. The earlier ones stay until you delete them. "
+            f"To use them, add --from {phase.start.site_number} to holdfast restore and holdfast backup list."
         )
     if unfenced_hosts := sorted(name for name in lost_hosts if not cluster.vault.can_lock_out(name)):
         yield (
             f"NEVER start {', '.join(unfenced_hosts)} in this network again. An earlier version of Holdfast set "
-            "them up, so they would not stop by themselves, and could take the floating address."
+            "them up, so they would not take themselves out of service, and could claim the floating address."
         )

@@ -60,6 +60,6 @@ def _find_switchover_component(design: Design, layer: str) -> str:
             name for name in design.spec.layers if design.components[design.member_name_for(name)].leading.switchover
         ]
         raise RunError(
-            f"layer {layer} has no leader that can be switched over; these layers do: {', '.join(switchable_layers)}"
+            f"layer {layer} has no leader that can be switched over; layers with one: {', '.join(switchable_layers)}"
         )
     return component

@@ -23,7 +23,7 @@ async def open_tunnel(cluster: Cluster, component: str, variable: str, command: 
     async with connect_to_application(cluster, component) as (wire, wrap_argv):
         result = await wire.run(wrap_argv(("printenv", variable)))
         if result.exit_code:
-            raise RunError(f"the application has no {variable}: {result.stderr.strip() or 'there is no such layer'}")
+            raise RunError(f"the application has no {variable}: {result.stderr.strip() or 'no layer provides it'}")
         url = result.stdout.strip()
         remote_url = urlsplit(url)
         port = await wire.forward(remote_url.port or 0, remote_url.hostname or "127.0.0.1")

@@ -128,7 +128,7 @@ def test_digitalocean_moves_what_is_elsewhere_or_on_its_way(cloud: Cloud, hetzne
         (LIST, 302, "answers 302"),
         (LIST, {"servers": []}, "unexpected response"),
         (LIST, floating(OWN, "203.0.113.8"), f"has no Floating IP {VIP}"),
-        ("/v1/actions/9", action("error"), "gave up the move: Action failed"),
+        ("/v1/actions/9", action("error"), "failed to move the address: Action failed"),
     ],
 )
 def test_a_failure_is_reported_when_it_lasts(

@@ -153,7 +153,7 @@ AT = {name: datetime(2026, 12, 24, hour, tzinfo=UTC) for name, hour in (("old", 
 @pytest.mark.parametrize(
     ("hour", "line", "keep", "told"),
     [
-        (12, ("old", "new"), False, "is matched to its data"),
+        (12, ("old", "new"), False, "is checked against the restored data"),
         (10, ("old", "new"), False, "goes back to old, which matches the data"),
         (10, ("old", "new"), True, "runs again"),
         (10, ("new",), False, "runs again"),

@@ -221,8 +221,8 @@ def test_impossible_volumes_are_refused(before: str, after: str, message: str) -
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ("volumes: {/data: local}, single: true", "would find another /data on each host"),
-        ("volumes: {/var/lib/app/uploads: shared}", "would hide the files"),
+        ("volumes: {/data: local}, single: true", "each host has its own /data"),
+        ("volumes: {/var/lib/app/uploads: shared}", "would hide existing files"),
     ],
 )
 def test_volumes_that_would_lose_sight_of_files_are_refused(options: str, message: str) -> None:

@@ -173,7 +173,7 @@ def test_a_service_takes_no_mail_domain_from_the_only_application() -> None:
 def test_a_service_cannot_have_the_variables_of_the_database() -> None:
     design = build_design(text_of(image("app"), SEARCH.replace("search: {", "db: {")))
     (problem,) = check_references(design.contexts[Member("app", "a")])
-    assert problem.message.startswith("DB_HOST would stand for an internal service")
+    assert problem.message.startswith("DB_HOST would refer to both an internal service")
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ def test_a_service_cannot_have_the_variables_of_the_database() -> None:
         (image("app", "health: tcp"), "the edge checks applications with an HTTP request"),
         (image("app", "host_port: 80"), "1024"),
         ("app: {source: shop, command: shop, port: 80}", "port 80 needs root"),
-        ("app: {source: shop, command: shop, host_port: 9001}", "only an image has two ports"),
+        ("app: {source: shop, command: shop, host_port: 9001}", "only an image has a separate host port"),
         (image("app", "memory_limit: 512MB"), "write 512m"),
         (image("app", "memory_limit: 10m"), "must be 64m or more"),
     ],

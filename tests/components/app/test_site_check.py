@@ -77,7 +77,7 @@ def test_an_old_plugin_is_one_finding() -> None:
     files = {f"wp-content/plugins/old/{name}.php": "<?php\n$s{0};" for name in ("a", "b/c", "tests/d")}
     where = "site/wp-content/plugins/old/a.php:2"
     assert found(files) == [
-        f"{where}: PHP 8.4 refuses an index in braces (and in 1 more) → update old, or write $s[0]"
+        f"{where}: PHP 8.4 refuses an index in braces (and 1 more like it) → update old, or write $s[0]"
     ]
 
 

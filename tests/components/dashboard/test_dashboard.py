@@ -118,7 +118,7 @@ def test_changes_are_told_once() -> None:
     curves = [({**role, "host": "a"}, [(1.0, 1.0), (2.0, 1.0)]), ({**role, "host": "b"}, [(3.0, 1.0)])]
     assert list(find_leader_changes(curves)) == [(3.0, "postgres: b is leader now; before it was a")]
     silent = [({"host": "c"}, [(0.0, 1.0), (300.0, 0.5), (600.0, 0.9), (900.0, 1.0), (1200.0, 0.9)])]
-    expected = [(300.0, "c did not answer for 3 min"), (1200.0, "c did not answer for 30 s until now")]
+    expected = [(300.0, "c did not answer for 3 min"), (1200.0, "c has not answered for 30 s")]
     assert list(find_host_outages(silent, 300.0)) == expected
     assert list(deduplicate_actions([(10.0, "apply"), (11.0, "apply"), (500.0, "apply")])) == [
         (10.0, "apply"),

@@ -62,7 +62,7 @@ def test_an_odd_number_of_members_is_fine(database: str) -> None:
 def test_a_zone_with_the_majority_is_foreseen() -> None:
     zones = {"a": "rack1", "b": "rack1", "c": "rack2"}
     (finding,) = weaknesses_of(etcd.component, spec(zones, "abc"))
-    assert finding.message == "a and b share zone rack1: losing it loses the etcd quorum"
+    assert finding.message == "a and b share zone rack1: if that zone fails, etcd loses its quorum"
     assert weaknesses_of(etcd.component, spec(apart("abc"), "abc")) == ()
 
 

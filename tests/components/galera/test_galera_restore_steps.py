@@ -99,7 +99,7 @@ def test_data_from_the_other_site_do_not_go_on_under_its_uuid(host: Host) -> Non
 def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
     restore.hold(host.facts, JOB)
     host.others["c"] = MemberState(RUNS)
-    with pytest.raises(HostError, match="c still serves"):
+    with pytest.raises(HostError, match="still running on c"):
         restore.finish(host.facts, JOB)
     assert (host.has(), read_last_restore().phase) == (["old"], RESTORING)
 

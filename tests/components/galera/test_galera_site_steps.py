@@ -125,7 +125,7 @@ def test_diverged_data_are_kept_before_they_are_replaced_and_stay_if_their_site_
 
 
 def test_data_are_never_replaced_by_those_of_another_database(own: facts.GaleraFacts, dumps: list[str]) -> None:
-    with pytest.raises(HostError, match="another database"):
+    with pytest.raises(HostError, match="created separately"):
         site.copy_other_site(in_north(own, replace(BEAT, origin="blog"))[0], "z", FAR_WRITER)
     assert not dumps
 

@@ -101,7 +101,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
         ("[a, b, c]}", "[a, b]}", "the files of uploads must be stored on three hosts, not 2"),
         (", hosts: [a, b, c]", "", "the files of uploads must be stored on three hosts, not 4"),
         ("files: [uploads, keys]", "files: [keys]", "no application uses the folder uploads"),
-        ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "would miss delayed writes"),
+        ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "`write_behind` delays writes"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
         ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old is inside the shared folder uploads"),
         ("local: [keys]", "local: [key]", "key is not among the folders under `files`"),
@@ -283,7 +283,7 @@ def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypat
     assert [each.args[4:] for each in restic.call_args_list] == [
         (f"1:{paths[each]}", "--quiet", "--target", folders[each], "--overwrite=never") for each in (0, 1)
     ]
-    assert "lacks /srv/files/uploads/app+new" in notes[2]
+    assert "/srv/files/uploads/app+new is not in that backup" in notes[2]
 
 
 def test_a_standby_site_puts_its_own_files_aside(tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ def test_all_hosts_together_cannot_fill_a_database() -> None:
 def test_balancers_may_ask_for_health_and_nobody_else() -> None:
     made = design("hosts: [a, b]")
     rules = file(made, "firewall@c", "/etc/holdfast/firewall.nft")
-    assert 'ip saddr 10.5.0.2 tcp dport 7902 accept comment "haproxy peers: whether applications are well"' in rules
+    assert 'ip saddr 10.5.0.2 tcp dport 7902 accept comment "haproxy peers: application health checks"' in rules
     # Each application is asked by its own host only, also where no visitors come in.
     asked = re.findall(r'uri "(.*?)" .* Host "(.*?)"', balancer(made, "c"))
     assert asked == [("/healthz", "10.5.0.3:8000")] * 2

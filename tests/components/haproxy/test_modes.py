@@ -66,7 +66,7 @@ def test_the_end_of_maintenance_restores_the_former_mode(tmp_path: Path) -> None
         assert maintenance.set_page(host, name, "<p>\nü").mode is Mode.MAINTENANCE
         assert (host.modes_dir / name).read_bytes() == "maintenance\n<p>\nü".encode()
         assert maintenance.set_page(host, name, "").mode is former_mode
-    with pytest.raises(HostError, match="does not know"):
+    with pytest.raises(HostError, match="has no application"):
         maintenance.set_page(host, "../etc", "page")
 
 

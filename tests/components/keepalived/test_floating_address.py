@@ -65,7 +65,7 @@ def test_adverts_stay_on_the_private_interface_wherever_the_address_lies(
     [
         ("vip: 192.0.2.7", "for a provider's address, set `announce`"),
         ("vip: 203.0.113.3", "is the address of host b"),
-        (PROVIDER % ", takes: 1min", "no visitor gets in for up to 63 s"),
+        (PROVIDER % ", takes: 1min", "the site is down for up to 63 s"),
     ],
 )
 def test_an_address_that_cannot_work_is_refused(edge: str, said: str) -> None:

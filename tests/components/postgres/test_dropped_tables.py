@@ -76,7 +76,7 @@ def test_a_drop_whose_row_was_replaced_is_found_and_gets_no_other_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: int
 ) -> None:
     records = [DROPPED[0].replace("off: 1,", f"off: {place},"), DROPPED[1]]
-    assert found(tmp_path, records, STATS, monkeypatch, (REUSED,)) == "table (its name is lost) was dropped"
+    assert found(tmp_path, records, STATS, monkeypatch, (REUSED,)) == "table (name unknown) was dropped"
 
 
 def test_a_name_that_has_left_its_page_is_read_from_a_full_page_image(
@@ -90,7 +90,7 @@ def test_a_name_that_has_left_its_page_is_read_from_a_full_page_image(
     [
         pytest.param(DROPPED, STATS, "table orders was dropped", id="drop table"),
         pytest.param(COPIED, STATS, "", id="vacuum full"),
-        pytest.param([COPIED[1], DROPPED[1]], STATS, "table (its name is lost) was dropped", id="a while ago"),
+        pytest.param([COPIED[1], DROPPED[1]], STATS, "table (name unknown) was dropped", id="a while ago"),
         pytest.param(EMPTIED, FILES, "table products was emptied", id="truncate"),
         pytest.param(EMPTIED[1:], FILES, "", id="reindex"),
         pytest.param(DROPPED, "dropped stats: 2/5/16385", "", id="a table of one session"),

@@ -16,7 +16,8 @@ from holdfast.model.member import Member
 from holdfast.model.parameters import Scalar
 from holdfast.model.parts import Effect, File
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, Problem
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Problem
 from holdfast.runner.plan import Change, Plan, with_roles
 from tests.support.databases import apart, refused, spec
 

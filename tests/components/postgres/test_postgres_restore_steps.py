@@ -326,7 +326,7 @@ def test_a_replay_without_room_for_a_prepared_transaction_gets_more(had: int, ge
 def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     log = f"starting point-in-time recovery to 2026-12-18\n{RESTORED}\nredo done at 0/5\nFATAL:  {ENDED_TOO_EARLY}"
     recovery(tmp_path, log).run("time", "2026-12-18")
-    assert "replaying all WAL" in capsys.readouterr().out
+    assert "all WAL was replayed" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ QUORUM = {"synchronous_mode": "quorum", "primary_start_timeout": 0}
         (cluster_of(b={}, c={"lag": 2**30}), QUORUM, None, "far behind"),
         (cluster_of(b={}, c={"lag": "unknown"}), QUORUM, None, "far behind"),
         (cluster_of(b={}, c={}), QUORUM, "b", ""),
-        (cluster_of(b={}, c={"role": "replica"}), QUORUM, "c", "c has no vote"),
+        (cluster_of(b={}, c={"role": "replica"}), QUORUM, "c", "c is not eligible"),
     ],
 )
 def test_replicas_elect_only_when_each_has_all(

@@ -86,7 +86,7 @@ def test_an_application_starts_after_its_files_are_there() -> None:
 
 @pytest.mark.parametrize("folder", ["/var/lib/app/uploads", "../etc", "a b"])
 def test_a_directory_that_is_not_the_applications_own_is_refused(folder: str) -> None:
-    with pytest.raises(SpecError, match="must be a directory below that of the application"):
+    with pytest.raises(SpecError, match="must be a subdirectory of the application's directory"):
         design(TEXT.replace("uploads/", f'"{folder}"'))
 
 

@@ -183,4 +183,4 @@ def test_only_primaries_that_accept_writes_are_a_violation() -> None:
         }
 
     assert not violations(leading(a="yes", b="no"))
-    assert violations(leading(a="yes", b="yes")) == ("the caches of a and b accept writes at once",)
+    assert violations(leading(a="yes", b="yes")) == ("the caches on a and b accept writes at the same time",)

@@ -61,11 +61,11 @@ def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() 
     [
         (replace(ME, is_synchronous=False), VIEW, "commits wait for no replica"),
         (ME, replace(VIEW, is_paused=True), "paused"),
-        (ME, replace(VIEW, sync=replace(SYNC, voters=())), "it wrote alone"),
+        (ME, replace(VIEW, sync=replace(SYNC, voters=())), "no synchronous replica"),
         (ME, replace(VIEW, sync=replace(SYNC, leader="c")), "has not yet published"),
-        (ME, replace(VIEW, sync=None), "it wrote alone"),
-        (ME, replace(VIEW, doubts={"b": DOUBTS["b"]}), "no majority"),
-        (ME, replace(VIEW, doubts={"b": DOUBTS["b"], "z": DOUBTS["c"]}), "no majority"),
+        (ME, replace(VIEW, sync=None), "no synchronous replica"),
+        (ME, replace(VIEW, doubts={"b": DOUBTS["b"]}), "not a majority"),
+        (ME, replace(VIEW, doubts={"b": DOUBTS["b"], "z": DOUBTS["c"]}), "not a majority"),
         (ME, replace(VIEW, answers={"a": WatcherKey("a", 40, 61)}), "answers through the dcs"),
     ],
 )

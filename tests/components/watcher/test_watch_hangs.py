@@ -168,7 +168,7 @@ def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench)
     local = cast(LocalDatabase, bench)
     bench.role = replace(bench.role, is_paused=True)
     for _ in range(2):
-        hangs.kill_database(local, 1, "greeting", "has greeted nobody for 6 s")
+        hangs.kill_database(local, 1, "greeting", "has answered no new connection for 6 s")
     (sentence,) = bench.said
     assert sentence.endswith("but is left alone: an operator has paused automatic failover")
     assert hangs.hang_status(local)["hang"]["why"] == sentence
@@ -180,7 +180,7 @@ def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench)
 
 def test_a_slow_host_is_no_reason_to_kill(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hangs, "SLOW_CPU_S", 0.0)
-    hangs.kill_database(cast(LocalDatabase, bench), 1, "greeting", "has greeted nobody for 6 s")
+    hangs.kill_database(cast(LocalDatabase, bench), 1, "greeting", "has answered no new connection for 6 s")
     assert "CPU is overloaded" in bench.said[0]
     assert bench.kill_count == 0
 
@@ -210,11 +210,12 @@ def test_nothing_of_a_stopped_database_survives(
     chief, children = family
     os.kill(chief.pid, signal.SIGSTOP)
     assert all(alive(pid) for pid in (chief.pid, *children))
-    hangs.kill_database(cast(LocalDatabase, bench), chief.pid, "greeting", "has greeted nobody for 6 s")
+    hangs.kill_database(cast(LocalDatabase, bench), chief.pid, "greeting", "has answered no new connection for 6 s")
     assert chief.wait(5) == -signal.SIGKILL
     assert not any(alive(pid) for pid in children)
     assert bench.said == [
-        f"the database (process {chief.pid}) has greeted nobody for 6 s: killing it, so that a replica takes over",
+        f"the database (process {chief.pid}) has answered no new connection for 6 s: "
+        "killing it, so that a replica takes over",
         f"process {chief.pid} and 3 of its children were killed",
     ]
     assert bench.kill_count == 1

@@ -82,13 +82,13 @@ BROKEN = [
     (
         "dual primary",
         ledger(write("a", 0, 1, timeline=2), write("b", 2, 3, timeline=1, node="old"), final="ab"),
-        "b was begun at 2.000 s and acknowledged on old on timeline 1; timeline 2 had acknowledged before",
+        "b began at 2.000 s and was acknowledged on old on timeline 1; timeline 2 had already acknowledged a write",
     ),
     # The old leader answered one overlapping request late: that is no excuse for taking a new one.
     (
         "dual primary",
         ledger(write("a", 0, 1, timeline=2), write("b", 0, 2, timeline=1), write("c", 3, 4, timeline=1)),
-        "c was begun at 3.000 s and acknowledged on timeline 1; timeline 2 had acknowledged before",
+        "c began at 3.000 s and was acknowledged on timeline 1; timeline 2 had already acknowledged a write",
     ),
     ("session", ledger(write("a", 0, 1), read("", 2, 3, "s1")), "primary read by s1 at 2.000 s lacks a"),
     ("session", ledger(write("a", 0, 9), read("a", 1, 2), read("", 3, 4)), "primary read by r1 at 3.000 s lacks a"),

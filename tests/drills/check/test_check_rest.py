@@ -87,17 +87,17 @@ BAD = [
     (
         "order",
         register(swap(2, "a", "b", 0, 1), swap(1, "o", "a", 2, 3)),
-        "version 1 made by s at 2.000 s after version 2",
+        "version 1 created by s at 2.000 s after version 2",
     ),
     (
         "order",
         register(look("a", 1, 0, 1), swap(1, "o", "a", 2, 3)),
-        "version 1 made by s at 2.000 s after version 1 read",
+        "version 1 created by s at 2.000 s after version 1 read",
     ),
     (
         "stale",
         register(swap(1, "o", "a", 0, 1), look("o", 0, 2, 3)),
-        "version 0 read by r at 2.000 s after version 1 made",
+        "version 0 read by r at 2.000 s after version 1 created",
     ),
     (
         "stale",
@@ -109,7 +109,7 @@ BAD = [
     ("final", register(swap(1, "o", "a", 0, 1), final=("c", 2)), "which was never written"),
     ("final", register(swap(None, "o", "a", 0, 1), final=("a", 2)), "2 of its versions were never acknowledged"),
     # Each step is possible alone: two doubtful writes from the same value, one after the other.
-    ("linearizable", register(swap(None, "o", "a", 0, 1), swap(None, "o", "b", 0, 1), final=("b", 2)), "no order"),
+    ("linearizable", register(swap(None, "o", "a", 0, 1), swap(None, "o", "b", 0, 1), final=("b", 2)), "valid order"),
 ]
 
 
@@ -240,7 +240,7 @@ def test_a_cache_that_lost_nothing() -> None:
         (
             "acd",
             [(18.5, 60)],
-            "1 of 4 acknowledged keys are gone, the latest 1.500 s after one had begun (allowed: 2 s).",
+            "1 of 4 acknowledged keys are gone, the latest 1.500 s after a failure began (allowed: 2 s).",
         ),
         ("d", [(11, 13), (21.5, 31)], "3 of 4 acknowledged keys are gone, the oldest 1.500 s before a failure"),
     ],

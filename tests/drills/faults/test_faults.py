@@ -294,7 +294,7 @@ ANSWERS = [
     ),
     (
         "etcd-store",
-        Output(0, "/var/lib/etcd/shop is damaged; kept in use, as the other members have no quorum\n"),
+        Output(0, "/var/lib/etcd/shop is damaged, but stays in use because the other members have no quorum\n"),
         "",
     ),
     ("machine-cpu", Output(0, "138407000\n"), "the busy loops used 0.1 s of processor time"),

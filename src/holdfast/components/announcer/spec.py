@@ -17,7 +17,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """
     path = ("layers", layer.name, "announce")
     if spec.edge.announce and spec.edge.announce.provider and not spec.edge.vip:
-        hint = "set `vip` to the address that you rent"
+        hint = "set `vip` to the floating address that you rent from the provider"
         yield Problem((*path, "provider"), "the provider has no address to move", hint)
     elif spec.edge.moved_by_provider:
         if len(layer.hosts) > 1 and not spec.edge.vip:

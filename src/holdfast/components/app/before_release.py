@@ -50,8 +50,8 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
     ``digest`` identifies the release.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
-    # During a live import, the database replicates the old site's, so its schema must not be migrated. The command
-    # runs later, in the apply that ends the import.
+    # During a live import, the database is a replica of the old site's database, so its schema must not be migrated.
+    # The command runs later, in the apply that ends the import.
     if not options.before_release or layer.name in context.spec.live_imports:
         return
     migrations = _migrations(context)

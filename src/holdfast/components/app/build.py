@@ -203,7 +203,7 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     """Yield the web server's unit, with the checks that must pass before it is restarted."""
     layer, options = context.layer, AppOptions.of(context.layer)
     title = "The application" if layer.name == "app" else f"The application {layer.name}"
-    # A web server may exit while its database is down. It is restarted after a short delay, because visitors wait.
+    # A web server may exit while its database is down. It is restarted after a short delay, as visitors are waiting.
     role = UnitRole(f"{title} (by Holdfast)", stop_s=WEB_STOP_S, max_restart_delay="10s", is_web_server=True)
     command = options.command or ("" if options.image else program_path(layer, "php"))
     if options.single:
@@ -239,7 +239,7 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
 
 def _generated_secret(layer: Layer, variable: str) -> Secret:
     command = f"holdfast secret set {variable} --app {layer.name}"
-    reason = f"the application may have stored it, or encrypted data with it. If it can use a new value: {command}"
+    reason = f"the application may have stored it, or encrypted data with it. If changing it is safe, run {command}"
     return Secret(generated_secret_name(layer, variable), no_rotation_reason=reason)
 
 

@@ -77,7 +77,7 @@ def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
     runs_php = options.php or any(name.startswith("php") for name in (*options.packages, *options.command.split()))
     for folder in sorted({*options.shared_files(spec).values()}):
         if runs_php and SharedFolderOptions.of(spec.layers[folder]).write_behind:
-            message = f"{layer.name} runs PHP, which would acknowledge uploads that could not be written"
+            message = f"{layer.name} runs PHP, which would report an upload as saved even if writing it failed"
             hint = "remove `write_behind`: move_uploaded_file() is fast without it"
             yield Problem(("layers", folder, "write_behind"), message, hint)
 
@@ -134,7 +134,7 @@ def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         yield "files", f"a container cannot use the shared folder {folder}", hint
     for key in NON_IMAGE_OPTIONS:
         if getattr(options, key):
-            yield key, "this option does not apply to an image", "put this into the image's Containerfile"
+            yield key, "this option does not apply to an image", "do this in the image's Containerfile"
     if not options.source and re.search("[A-Z]", options.image.partition(":")[0]):
         hint = "if it is a file, set `source` to the directory that contains it"
         yield "image", f"{quote_input(options.image)} is not a valid image name: it contains capital letters", hint
@@ -152,7 +152,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         if name in reserved and not is_deliberate:
             yield option, f"{name} is set by the layer itself", "leave it out"
         elif "." in name and not options.image:
-            yield option, f"{name} has a dot, which only an image's variables may have", "write _ instead"
+            yield option, f"{name} has a dot, which is allowed only with `image`", "write _ instead"
         elif REFERENCE.search(text) and (name.startswith("LD_") or name in container_only_variables(layer)):
             # A secret must not appear on podman's command line, which is how a container gets these variables. The
             # value of an LD_* variable must be literal, so that its paths can be checked below.
@@ -184,7 +184,7 @@ def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     chosen_name = AppOptions.of(layer).database
     choices = " or ".join(database_names)
     if chosen_name and chosen_name not in (*database_names, NO_DATABASE):
-        hint = f"write {choices}" if database_names else "add one under `layers`, or remove this"
+        hint = f"write {choices}" if database_names else "add one under `layers`, or remove this option"
         yield "database", f"there is no database {quote_input(chosen_name)}", hint
     elif not chosen_name and len(database_names) > 1:
         message = f"layer {layer.name} does not say which database it uses: {choices}"
@@ -195,7 +195,7 @@ def _check_cache(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     cache_names = sorted({cache.name_in_file for cache in spec.of_kind("cache")})
     chosen_name = AppOptions.of(layer).cache
     if chosen_name and chosen_name not in (*cache_names, NO_CACHE):
-        hint = f"write {' or '.join(cache_names)}" if cache_names else "add one under `layers`, or remove this"
+        hint = f"write {' or '.join(cache_names)}" if cache_names else "add one under `layers`, or remove this option"
         yield "cache", f"there is no cache {quote_input(chosen_name)}", hint
 
 

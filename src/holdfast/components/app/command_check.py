@@ -37,7 +37,7 @@ _MISTAKES = (
     _Mistake(
         "command",
         r" (-b|-H|--bind|--host|--listen|--http)[ =](tcp://)?(127\.0\.0\.1|localhost|unix:)",
-        "the edge cannot reach a program that listens on localhost or a socket",
+        "the edge cannot reach a program that listens on localhost or a Unix socket",
         "have it listen on 0.0.0.0",
     ),
     _Mistake(
@@ -50,13 +50,13 @@ _MISTAKES = (
         "command|workers.*",
         r"^(/\S+/)?(true|false|echo .*|(ba)?sh|node|php|python3?)$",
         "this command exits at once, and is restarted endlessly",
-        "give the command that keeps running",
+        "use a command that keeps running",
     ),
     _Mistake(
         "before_release",
         r"migrat.*(\|\| *(true|:|exit 0)|[^&]&)\s*$",
         "a release goes live even if its migration fails",
-        "let the command end with the migration's exit code",
+        "make the command exit with the migration's exit code",
     ),
     _Mistake(
         "before_release|command",
@@ -83,7 +83,7 @@ _MISTAKES_OUTSIDE_CONTAINERS = (
         r"(^|&& |; )(/\S+/)?(sudo|su|systemctl|service|docker(-compose)?|podman"
         r"|apt(-get)?( -y)? (install|update)) ",
         "this needs root, which the application's commands do not have",
-        "run the program directly; list Debian packages under `packages`, and name a container in `image`",
+        "run the program directly; list Debian packages under `packages`, or use a container with `image`",
     ),
     _Mistake(
         ".*",

@@ -71,14 +71,14 @@ def check_references(context: Context) -> Iterator[Problem]:
     data_store_variables = _database_variables(context) | _cache_url_fields(context)
     if ambiguous_names := service_variables(context).keys() & data_store_variables.keys():
         message = (
-            f"{min(ambiguous_names)} would stand for an internal service, and for a database or cache of {layer.name}"
+            f"{min(ambiguous_names)} would refer to both an internal service and {layer.name}'s database or cache"
         )
         yield Problem(("layers", layer.name), message, "give the service another name")
     for variable, text in AppOptions.of(layer).environment.items():
         for name in sorted(set(REFERENCE.findall(text)) - known_variables.keys()):
             message = f"{variable} refers to {name}, which is neither a secret nor a variable that Holdfast provides"
-            choices = suggest_spelling(name, known_variables) or f"there are {', '.join(sorted(known_variables))}."
-            hint = f"{choices} For a secret: holdfast secret set {name} --app {layer.name}"
+            choices = suggest_spelling(name, known_variables) or f"available: {', '.join(sorted(known_variables))}."
+            hint = f"{choices} To set it as a secret: holdfast secret set {name} --app {layer.name}"
             yield Problem(("layers", layer.name, "environment", variable), message, hint)
 
 

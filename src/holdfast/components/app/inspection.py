@@ -93,7 +93,7 @@ def read_application(answer: Answer, application: str, host: str, services: Mapp
     if computing := [
         process for process in processes if process["state"] == "R" and process["cpu"] >= BUSY_CPU_SHARE
     ]:
-        summary = f"{subject} is busy computing: {computing[0]['name']} uses {used_processors:.1f} processors"
+        summary = f"{subject} is busy computing in {computing[0]['name']}, and uses {used_processors:.1f} processors"
         suspects.append(Suspect(Strength.WEAK, summary, next_command=command))
     return Observation(tuple(figures), tuple(suspects))
 
@@ -116,7 +116,7 @@ def _find_waits_for_peers(answer: Answer, subject: str, host: str, services: Map
     """Yield a suspect for each peer that does not accept the application's connections, or does not answer."""
     for peer, sockets in group_by_key((socket["peer"], socket) for socket in answer["outgoing"]).items():
         is_external = peer not in services
-        name = f"{peer}, which is no service of the cluster" if is_external else services[peer]
+        name = f"{peer}, which is not one of the cluster's services" if is_external else services[peer]
         waits_s = [socket["unanswered_s"] for socket in sockets if UNANSWERED_S <= socket["unanswered_s"] <= IDLE_S]
         connecting_count = sum(socket["state"] == "SYN-SENT" for socket in sockets)
         if peer.endswith(":53"):

@@ -19,7 +19,7 @@ NETWORK_PACKAGES = ("iproute2", "nftables", "passt", "procps")
 TUN_CHECK = "{ test -c /dev/net/tun || ! echo 'containers need the device /dev/net/tun' >&2; }"
 # Every container has these addresses. RFC 7335 reserves them for use inside a host, so they hide no real machine.
 _CONTAINER_ADDRESS, _CONTAINER_GATEWAY = "192.0.0.2", "192.0.0.1"
-# Inside a container, this port is forwarded to the host in place of a port on which the container itself listens.
+# If a container listens on a port that must also be forwarded to the host, the forwarding uses this port instead.
 # It is just above the range of ephemeral ports.
 _SPARE_PORT = 61000
 _LOOPBACK = "127.0.0.1"
@@ -116,7 +116,7 @@ def check_network(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
     if (port := port_of(layer)) < 1024:
         yield "port", f"port {port} needs root, and the application runs unprivileged", "choose a port above 1023"
     if options.host_port and not options.image:
-        yield "host_port", "only an image has two ports", "write `port` instead"
+        yield "host_port", "only an image has a separate host port", "write `port` instead"
     if options.clients:
         yield from _check_service(spec, layer)
     elif options.health == TCP_HEALTH:

@@ -47,9 +47,13 @@ REMOVED_SYNTAX = (
         r"\{(?<=[\w\]]\{)(?:\$\w++|\d++|strlen\(\$\w++\))(?: ?[-+] ?\$?\w++)?\}", "an index in braces", "write $s[0]"
     ),
     SyntaxRule(r"&(?:(?<==&)|(?<== &)) ?new\b", "=& new", "drop the &"),
-    SyntaxRule(r"\((?:real|unset)\) ?\$", "the casts (real) and (unset)", "write (float), or null"),
+    SyntaxRule(
+        r"\((?:real|unset)\) ?\$",
+        "the casts (real) and (unset)",
+        "replace (real) with (float), and (unset) with null",
+    ),
     SyntaxRule(r"function __autoload\b", "__autoload()", "use spl_autoload_register()"),
-    SyntaxRule(r"class (?:Match|Mixed|Never|Object|String)\b", "this name for a class", "rename the class"),
+    SyntaxRule(r"class (?:Match|Mixed|Never|Object|String)\b", "a reserved word as a class name", "rename the class"),
 )
 # Maps a pattern for the names of removed functions to the remedy.
 REMOVED_FUNCTIONS = {

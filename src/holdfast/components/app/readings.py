@@ -70,7 +70,7 @@ def read_sqlite_report(answer: Answer) -> Reading:
         return Reading(State.OK)
     text = (
         f"SQLite on a shared volume ({answer['sqlite'][:_QUOTED_CHARS_MAX]}) is slow, and is damaged if two hosts "
-        "use it. Use the cluster's database; if the image cannot, it needs `single: true`"
+        "use it. Use the cluster's database; if the image does not support that, set `single: true`"
     )
     return Reading(State.OK, warnings={Code.SQLITE_ON_SHARED_VOLUME: text})
 
@@ -116,7 +116,8 @@ def read_instance(answer: Answer, web_probe: str, **arguments: str) -> Reading:
     process that starts the instance) must be running.
     """
     if answer["guard"] != "active":
-        return Reading(State.DEGRADED, reason=f"it cannot run the instance: its guard is {answer['guard']}")
+        reason = f"it cannot run the instance: the service that starts the instance is {answer['guard']}"
+        return Reading(State.DEGRADED, reason=reason)
     if not answer["host"]:
         return Reading(State.STARTING, reason="no host runs the instance; one takes over within 15 s")
     if not answer["here"]:
@@ -142,7 +143,7 @@ def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
         if "-worker-" not in unit["Id"] or unit["ActiveState"] == "active":
             continue
         if int(unit.get("NRestarts", 0)) > _RESTARTS_MAX:
-            history = f"it has exited {unit['NRestarts']} times, last with status {unit['ExecMainStatus']}"
+            history = f"it has exited {unit['NRestarts']} times, most recently with status {unit['ExecMainStatus']}"
             yield f"{unit['Id']} does not run: {history}; the delay between restarts grows, up to a minute"
         else:
             yield f"{unit['Id']} does not run ({unit['SubState']})"

@@ -23,7 +23,7 @@ DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
 NODE_VERSIONS = {Debian.TRIXIE: (20, 19), Debian.FORKY: (24, 21)}
 NODE_REMEDY = (
     "run it in an `image` with a newer Node (docs/how-to/containers.md#a-newer-node), "
-    "or lower `engines.node` if this one is enough"
+    "or lower `engines.node` if Debian's version is enough"
 )
 # Returns the text of a file in the source directory, or "" if it does not exist.
 FileReader = Callable[[str], str]
@@ -89,7 +89,7 @@ def _python_recipe(read_file: FileReader) -> Recipe | None:
 
 
 def _listed_python_recipe(entries: Sequence[str], read_file: FileReader) -> Recipe:
-    """Return the recipe for the option ``requirements``, which lists files and packages that override the files."""
+    """Return the recipe for the option ``requirements``. It lists files and packages; packages take precedence."""
     manifests = [entry for entry in entries if is_manifest(entry)]
     overrides = [entry for entry in entries if not is_manifest(entry)]
     replaced_names = set(map(requirement_name, overrides))

@@ -38,14 +38,14 @@ HealthCheck = Annotated[
 
 
 class ResourceOptions(ServiceOptions):
-    """Options for an application's memory, and for the port that leads to its container."""
+    """Options for an application's memory, and for the host port that is forwarded to its container."""
 
     host_port: int | None = Field(
         default=None,
         ge=1024,
         le=65535,
-        description="Port on the hosts that leads to an image's `port`. It has the same default as `port`. Set it on "
-        "a new layer whose default is taken.",
+        description="Port on the hosts that is forwarded to an image's `port`. It has the same default as `port`. "
+        "Set it on a new layer if that default is already in use.",
     )
     memory_limit: MemoryLimit = Field(
         default="",
@@ -54,7 +54,7 @@ class ResourceOptions(ServiceOptions):
     )
 
     def memory_bytes(self, _host: str) -> int:
-        """Return the option ``memory_limit``; 0 if there is no limit."""
+        """Return ``memory_limit`` in bytes; 0 if there is no limit."""
         return _parse_bytes(self.memory_limit)
 
     def memory_percent(self, _host: str) -> int:

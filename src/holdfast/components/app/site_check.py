@@ -65,7 +65,7 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
 
 
 def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[Finding]:
-    """Merge the repetitions of a problem into one finding, because old code has dozens.
+    """Merge the repetitions of a problem into one finding, because old code may have dozens of them.
 
     Each plugin or library gets its own finding, and all remaining files share one.
     """
@@ -81,7 +81,7 @@ def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[
         elif is_obsolete_code and (plugin := re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)):
             remedy = f"update {plugin[1]}, or {remedy}"
         location = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
-        yield Finding(message + (f" (and in {len(duplicates)} more)" if duplicates else ""), location, remedy)
+        yield Finding(message + (f" (and {len(duplicates)} more like it)" if duplicates else ""), location, remedy)
 
 
 def _third_party_folder(name: str) -> str:
@@ -142,7 +142,8 @@ def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterato
             message = f"{setting.name} is ignored: the cluster manages this setting"
             yield name, setting.line_number, message, "remove the line"
         elif setting.is_conditional:
-            yield name, setting.line_number, f"{setting.name} is ignored inside a section", "move the line out of it"
+            message = f"{setting.name} is ignored inside a section such as <Files>"
+            yield name, setting.line_number, message, "move the line out of the section"
         elif setting.name == "upload_max_filesize" and 0 < _parse_size(max_body_size) < _parse_size(setting.value):
             message = f"the site allows uploads of {setting.value}, but the edge accepts only {max_body_size}"
             yield name, setting.line_number, message, f"give the edge `max_body_size: {setting.value.lower()}`"
@@ -210,7 +211,7 @@ def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator
             yield Finding("the site writes to this folder, but it is read-only", location, f"add {folder} to `files`")
     for folder in options.local:
         if len(layer.hosts) > 1 and folder.endswith(PAGE_CACHE):
-            message = f"an edit clears the page cache {folder} on one server only: the others show the old page"
+            message = f"editing a page clears the cache {folder} on one server only: the others show the old page"
             yield Finding(message, f"layers.{layer.name}.local", "take the folder out of `local`")
 
 

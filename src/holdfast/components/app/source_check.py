@@ -53,7 +53,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
         for option, command in commands.items():
             if (match := _SCRIPT.match(command)) and not tree.may_have(posixpath.normpath(match[1])):
                 message = f"{quote_input(options.source)} has no file {match[1]}"
-                yield Finding(message, f"{location}.{option}", "give the script's path within that folder")
+                yield Finding(message, f"{location}.{option}", "give the path relative to the source folder")
 
 
 def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
@@ -62,7 +62,7 @@ def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Fi
     variables = dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text))
     for name, value in variables.items():
         if name not in options.environment and is_for_development(name, value):
-            message = f".env sets {name} for development, and is in every release: error pages may show secrets"
+            message = f".env sets {name} for development, and is deployed: error pages may show secrets"
             yield Finding(message, location, f"give {name} its production value under `environment`")
 
 

@@ -131,8 +131,8 @@ class AppOptions(ResourceOptions):
     )
     writable: tuple[PackageFolder, ...] = Field(
         default=(),
-        description="Folders that the package writes to, such as /var/cache/redmine. Each host has its own copy, "
-        "which is not backed up, unless the path ends in a folder listed in `files`.",
+        description="Folders that the package writes to, such as /var/cache/redmine. A path that ends in an entry of "
+        "`files` is stored in that folder. For any other path, each host has its own copy, which is not backed up.",
     )
     port: int | None = Field(
         default=None,
@@ -140,24 +140,24 @@ class AppOptions(ResourceOptions):
         le=65535,
         description="Port to listen on, passed in the variable PORT. The default is 8000 for the layer named `app`. "
         "Other layers derive a port between 8100 and 8999 from their name. An image may listen on any port, even "
-        "that of another image: on the hosts it has `host_port`.",
+        "one that another image uses, because the hosts reach it through `host_port`.",
     )
     health: HealthCheck = Field(
         default=DEFAULT_HEALTH_PATH,
         description="Path that answers 2xx or 3xx when all is well. For a PHP site, PHP itself answers /healthz. "
-        "An internal service that does not speak HTTP has `tcp`.",
+        "Set it to `tcp` for an internal service that does not speak HTTP.",
     )
     page_cache_s: int = Field(
         default=0,
         ge=0,
         le=600,
-        description="Seconds, such as 10, for which the edge caches pages for visitors without cookies. The edge "
+        description="How many seconds the edge caches pages for visitors without cookies, such as 10. The edge "
         "also serves these pages during an outage. Do not use it if pages depend on the visitor's address.",
     )
     environment: dict[ImageVariable, Text] = Field(
         default_factory=dict,
         description="Extra environment variables. Numbers and booleans are passed as written. A reference such as "
-        "@@DB_PASSWORD@@ is replaced with that secret, or that variable of Holdfast's.",
+        "@@DB_PASSWORD@@ is replaced with the secret of that name, or with the variable that Holdfast sets.",
     )
     secrets: tuple[Variable, ...] = Field(
         default=(),
@@ -178,8 +178,8 @@ class AppOptions(ResourceOptions):
     )
     requirements: tuple[str, ...] = Field(
         default=(),
-        description="Python dependencies, if not just requirements.txt: files (requirements/live.txt, Pipfile, "
-        "pyproject.toml) and single requirements (pillow>=11), which replace those of the same name in the files.",
+        description="Python dependencies, if not just requirements.txt. List files (requirements/live.txt, Pipfile, "
+        "pyproject.toml) or packages (pillow>=11). A package listed here overrides its entry in the files.",
     )
     build: tuple[ShellCommand, ...] = Field(
         default=(), description="Shell commands that build each release before it goes live."
@@ -217,8 +217,8 @@ class AppOptions(ResourceOptions):
     )
     cache_tls: bool = Field(
         default=True,
-        description="Set to false for a program that reaches its cache without TLS, or without a user name. The "
-        "router on its own host then encrypts the connection, and the password alone logs in.",
+        description="Set to false for a program that connects to its cache without TLS, or without a user name. The "
+        "router on its own host then encrypts the connection, and the cache accepts the password alone.",
     )
 
     def with_defaults_of_1_0(self) -> Self:

@@ -175,9 +175,9 @@ def ports_drop_in(context: Context, name: str) -> File:
     The list of ports changes whenever a layer is added. It is kept outside the unit, and applies from the next start,
     so that adding a layer does not restart all applications.
 
-    A container cannot take ports of the host, and the list would apply inside its namespace. Its drop-in is empty
-    rather than absent, in order to overwrite the drop-in of Holdfast 1.0. An apply would delete that old file too
-    late, after the container's restart.
+    A container gets an empty list: it cannot take the host's ports, and a list would block those ports inside the
+    container instead. The empty drop-in overwrites the one that Holdfast 1.0 wrote. If it were left out, an apply
+    would delete the old file only after the container's restart, which is too late.
     """
     ports = () if AppOptions.of(context.layer).image else context.egress.ports
     other_ports = [port for port in ports if port != port_of(context.layer)]
@@ -186,7 +186,7 @@ def ports_drop_in(context: Context, name: str) -> File:
 
 def _slice_name(context: Context) -> str:
     """Return the slice in which an application's units share its ``memory_limit``; "" if it has no limit."""
-    # systemd reads dashes as nesting, so "app-shop" would become a child of the slice of "app".
+    # systemd reads dashes as nesting, so the slice of "app-shop" would lie inside the slice of "app".
     name = app_name(context.layer).replace("-", "_")
     return f"system-{name}.slice" if AppOptions.of(context.layer).memory_limit else ""
 

@@ -25,7 +25,7 @@ def volume_parts(spec: Spec, layer: Layer) -> Iterator[Part]:
     settings = VolumeSettings(
         layer.name, name, first_container_id(layer), dict(options.volumes), folders, MOUNT_ROOT, sqlite_report(layer)
     )
-    # A file without a `unit` to restart is installed early. This one must exist when `before_release` runs.
+    # The launcher must exist when `before_release` runs. It names no `unit` to restart, so it is installed early.
     yield launcher_file(program, "app volumes", records.to_json(settings))
     if options.settings:
         yield Directory(_settings_folder(layer), mode=0o700)
@@ -81,10 +81,10 @@ def check_volumes(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for path in options.settings:
         location = ("layers", layer.name, "settings", path)
         if not options.image and not _PACKAGE_SETTINGS.fullmatch(path):
-            message = f"{path} must be a file below /etc/NAME, without hidden names in its path"
+            message = f"{path} must be a file below /etc/NAME, and no part of its path may start with a dot"
             yield Problem(location, message, "only an image can have settings elsewhere", on_key=True)
         elif path in options.volumes or any(other.startswith(f"{path}/") for other in options.mount_points):
-            yield Problem(location, f"{path} is a folder, not a file", "name each file in it", on_key=True)
+            yield Problem(location, f"{path} is a folder, not a file", "list its files one by one", on_key=True)
 
 
 def _find_volume_error(spec: Spec, layer: Layer, path: str, kind: str) -> tuple[str, str] | None:
@@ -95,15 +95,15 @@ def _find_volume_error(spec: Spec, layer: Layer, path: str, kind: str) -> tuple[
     if _KERNEL_PATH.fullmatch(path) or path == app_data_dir(layer):
         return f"every container has its own {path} already", "leave it out"
     if path.startswith(f"{app_data_dir(layer)}/"):
-        return f"this would hide the files that {app_data_dir(layer)} has there", "use a path outside that folder"
+        return f"this volume would hide existing files in {app_data_dir(layer)}", "use a path outside that folder"
     if path[1:] in options.files:
-        return f"an export could not tell {path} from the folder {path[1:]} under `files`", "rename that folder"
+        return f"in an export, {path} would collide with the folder {path[1:]} under `files`", "rename that folder"
     if kind == "shared" and not spec.of_kind("files"):
         return f"the shared volume {path} needs a layer of kind files", f"{sharing_remedy(spec)}; or write `local`"
     if kind == "local" and spec.sites:
         return "only shared volumes are copied to a second site", "write `shared`, or `temporary` for a cache"
     if kind == "local" and options.single and len(layer.hosts) > 1:
-        message = f"the application moves at every release, and would find another {path} on each host"
+        message = f"the application moves to another host at every release, and each host has its own {path}"
         return message, "write `shared`, or `temporary` for a cache; or give the layer one host"
     if kind == "shared" and spec.sites and not options.single:
         message = f"a container at the standby site would use {path} while the mirror replaces its files"

@@ -31,7 +31,7 @@ _VARIABLE_MISTAKES = (
         "remove it",
     ),
     (r"PHP_CHILDREN=[12]", "a slow request or two would block the whole site on that server", "remove it"),
-    (r"PHP_CHILDREN=\d{4,}", "so many PHP processes can exhaust the server's memory", "remove it"),
+    (r"PHP_CHILDREN=\d{4,}", "this many PHP processes can exhaust the server's memory", "remove it"),
     (
         r"\w+=(?!http|ws|smtp)[\w+:]+://([^/]*@)?(localhost|127\.0\.0\.1)(:(3306|5432|6379))?(/.*)?",
         "the cluster's databases and caches do not answer at this address, or with this login",
@@ -40,10 +40,14 @@ _VARIABLE_MISTAKES = (
     (
         r"\w+=(.*[:/@])?\$\{?(?-i:[A-Z_]{3,})\}?([:/@].*)?",
         "variables are not expanded here: the application gets the text as it is",
-        "write @@NAME@@ for a secret or one of Holdfast's variables, or else the value itself",
+        "write the literal value, or use @@NAME@@ to refer to a secret or one of Holdfast's variables",
     ),
-    (r"HOST=(localhost|127\.0\.0\.1|::1)", "the edge cannot reach a program that listens there", "remove it"),
-    (r"PATH=(?!(.*:)?(/usr)?/bin(:|$)|.*\$).*", "this hides the system's programs", "add :/usr/bin to it"),
+    (r"HOST=(localhost|127\.0\.0\.1|::1)", "the edge cannot reach a program listening on localhost", "remove it"),
+    (
+        r"PATH=(?!(.*:)?(/usr)?/bin(:|$)|.*\$).*",
+        "system programs are not found with this PATH",
+        "add :/usr/bin to it",
+    ),
     (
         r"\w*(UPLOADS?|MEDIA|DATA|STORAGE)_(DIR|FOLDER|PATH|ROOT)=(/var)?/tmp(/.*)?",
         "this folder is emptied at every restart",
@@ -123,7 +127,7 @@ def outage(context: Context, loss: Loss) -> Outage:
         return Outage(
             UNTIL_REPAIRED,
             "files that are not shared are missing",
-            data_loss="files in no backup yet",
+            data_loss="files not yet backed up",
             impact=Impact.UPLOADS,
         )
     if options.single and len(loss.surviving_hosts) < len(context.peers):
@@ -157,7 +161,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     uses_port_reference = any("@@PORT@@" in text for text in options.environment.values())
     is_port_configured = options.php or options.port or uses_port_reference
     if port.isdecimal() and port != str(listen_port_of(layer)) and not is_port_configured:
-        harm = f"this changes only the variable: requests still go to port {listen_port_of(layer)}"
+        harm = f"setting PORT does not change the routing: requests still go to port {listen_port_of(layer)}"
         yield "environment.PORT", harm, "set `port` to the port that the program listens on"
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
         harm = f"this generates a random {name}, which your provider will not accept"
@@ -177,7 +181,7 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
     if folders and len(layer.hosts) > 1 and not spec.of_kind("files"):
         harm = f"files that one host writes to {folders} are missing on the others"
-        remedy = "name a container's uploads under `volumes`, as shared" if options.image else sharing_remedy(spec)
+        remedy = "list the upload folders under `volumes` as `shared`" if options.image else sharing_remedy(spec)
         yield "files", harm, f"{remedy}; or if that is intended, add `local: [{folders}]`"
     for folder in options.files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", folder):

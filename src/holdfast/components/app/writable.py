@@ -20,8 +20,8 @@ _SYSTEM_FOLDER = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|priv
 def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
     """Return a pair (source folder, mount point) for each path that the option ``writable`` lists.
 
-    The listed path is the mount point. If it ends in an entry of the option ``files``, the source is the data folder
-    of that entry. Otherwise the source is a scratch folder, which is neither shared nor backed up.
+    The listed path is the mount point. With ``files: [uploads]``, a path that ends in ``/uploads`` is mounted from
+    the data folder ``uploads``. Any other path is mounted from a scratch folder, neither shared nor backed up.
     """
     entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
     data_mounts = ((data_folder_path(spec, layer, name), path) for path, name in entries.items() if name)
@@ -35,10 +35,10 @@ def scratch_folders(layer: Layer) -> dict[str, str]:
 
 
 def folders_in_code(layer: Layer) -> tuple[str, ...]:
-    """Return the entries of the option ``files`` that appear as folders inside the code of a PHP site.
+    """Return the entries of the option ``files`` that appear as folders in a PHP site's code directory.
 
-    The code is the site's release, or the document root of its package. An entry that the option ``writable`` mounts
-    elsewhere is left out. If it also appeared in the document root, visitors could download its files.
+    That directory is the site's release, or the document root of its package. An entry that the option ``writable``
+    mounts elsewhere is left out. If it also appeared in the document root, visitors could download its files.
     """
     options = AppOptions.of(layer)
     mounted_elsewhere = {_files_entry(layer, path) for path in options.writable}
@@ -85,7 +85,7 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for path in options.writable:
         if path not in public_paths and (public_path := public_by_entry.get(_files_entry(layer, path))):
             message = f"{path} and {public_path} would be the same folder, and visitors can read the second one"
-            yield Problem(option_path, message, "give one of them its own entry in `files`, with more of its path")
+            yield Problem(option_path, message, "add a longer entry to `files` that matches only one of them")
     # One writable folder must not lie inside another. The application could replace a part of the inner path with a
     # symlink, and root would then mount the inner folder wherever that symlink points.
     site_folders = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]

@@ -59,7 +59,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_operator_key_parts(context.spec.ssh),
         launcher_file(RESERVE_PROGRAM, "base reserve"),
         launcher_file(damaged_data.PROGRAM, "base put_aside"),
-        Step("reserve of the disk", (RESERVE_PROGRAM, "settle"), (RESERVE_PROGRAM, "check")),
+        Step("reserve emergency disk space", (RESERVE_PROGRAM, "settle"), (RESERVE_PROGRAM, "check")),
     )
 
 
@@ -92,7 +92,7 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
         File(OPERATOR_KEYS_FILE, keys + value_mark(LAB_KEY)),
         launcher_file(OPERATORS_PROGRAM, "base operators"),
         Step(
-            f"SSH keys of {', '.join(ssh.operators)} only",
+            f"allow only the SSH keys of {', '.join(ssh.operators)}",
             (OPERATORS_PROGRAM, "settle", ssh.user, OPERATOR_KEYS_FILE),
             (OPERATORS_PROGRAM, "check", ssh.user, OPERATOR_KEYS_FILE),
         ),

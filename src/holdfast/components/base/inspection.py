@@ -11,7 +11,8 @@ from holdfast.model.probes import Answer, Call
 # Two thresholds for the percentage of time in which processes wait for a resource (pressure stall information).
 # At the first the wait is unusual, and at the second the resource is saturated.
 PRESSURE_PERCENT = {"cpu": (40, 60), "memory": (10, 25), "io": (30, 60)}
-# On a nearly full disk, uploads are refused and database queries with large sorts are aborted.
+# The free space below which a disk counts as full or nearly full. Even a nearly full disk matters: uploads are
+# refused, and database queries with large sorts are aborted.
 FULL_DISK_MB, NEARLY_FULL_DISK_MB = 16, 1000
 # Every commit waits for a round trip. Between the zones of one region, that takes a few milliseconds.
 SLOW_ROUND_TRIP_MS = 40
@@ -82,7 +83,7 @@ def _find_pressure(answer: Answer, host: str) -> Iterator[Suspect]:
     resources = {
         "cpu": _Resource("a processor", cpu, f"uses {cpu['amount']:.1f} processors", cpu["amount"] >= 0.5, "pcpu"),
         "memory": _Resource("memory", memory, memory_usage, memory["amount"] >= answer["memory_mb"] / 4, "rss"),
-        "io": _Resource("the disk", disk, f"moves {disk['amount']:.0f} MB/s", disk["amount"] >= 5, "wbytes"),
+        "io": _Resource("the disk", disk, f"transfers {disk['amount']:.0f} MB/s", disk["amount"] >= 5, "wbytes"),
     }
     for key, resource in resources.items():
         percent = answer["pressure"][key]
@@ -148,10 +149,10 @@ def _find_network_limits(answer: Answer, host: str) -> Iterator[Suspect]:
         yield Suspect(strength, f"the network loses packets: pings from {host} lose {shares}", next_command=command)
     sent, resent = answer["segments"]
     if resent >= max(10, sent / 20):
-        summary = f"{host} had to repeat {resent} TCP segments while it sent {sent}: packets are lost or delayed"
+        summary = f"{host} retransmitted {resent} TCP segments while sending {sent}: packets are lost or delayed"
         yield Suspect(Strength.WEAK, summary, next_command=command)
     for server in answer["silent_dns"]:
-        summary = f"the DNS server {server} did not answer a test query of {host}"
+        summary = f"the DNS server {server} did not answer a test query from {host}"
         yield Suspect(Strength.WEAK, summary, next_command=f"holdfast host exec {host} -- cat /etc/resolv.conf")
 
 

@@ -15,7 +15,7 @@ CLOCK_OFFSET_MAX_S = 0.5
 # Moving every server to the next release of Debian takes planning.
 SUPPORT_WARN_DAYS = 180
 _FULL_DISK_REMEDY = (
-    "holdfast apply shows what fills the disk, and releases reserved space to give you time to clean up"
+    "holdfast apply shows what fills the disk, and frees space that Holdfast has set aside, so that you can clean up"
 )
 PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY_REMEDY}"
 # chronyd does not correct the clock of a container: the container's host does.
@@ -62,7 +62,7 @@ def read_host(facts: Answer) -> Reading:
 def _warn_of_time_left(facts: Answer) -> Iterator[CodedWarning]:
     """Warn if Debian's support ends soon, or if a disk is forecast to fill up soon."""
     for limit in read_limits(facts):
-        # A disk has a used share. The end of support is only a date.
+        # A limit without a ``share`` (the fraction in use) is the end of Debian's support. The others are disks.
         if limit.share is None:
             code, warn_days = Code.LIMIT_NEAR, SUPPORT_WARN_DAYS
         else:

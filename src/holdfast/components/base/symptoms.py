@@ -12,7 +12,8 @@ SYMPTOMS = (
         # host, the message names that host in the prefix "COMPONENT@HOST: ".
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
-        "find what grows: du -xh --max-depth=3 / | sort -h | tail; to gain time, holdfast apply frees reserved space",
+        "find what grows: du -xh --max-depth=3 / | sort -h | tail; "
+        "to gain time, run holdfast apply, which frees space that Holdfast has set aside",
     ),
     Symptom(
         Rank.MACHINE,

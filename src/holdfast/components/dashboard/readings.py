@@ -8,4 +8,4 @@ def read_socket(output: Output) -> Reading:
     state = output.stdout.strip()
     if output.exit_code == 0 and state == "active":
         return Reading(State.OK)
-    return Reading(State.DOWN, reason=f"the page cannot be opened: its socket is {state or 'in an unknown state'}")
+    return Reading(State.DOWN, reason=f"the console is unavailable: its socket is {state or 'in an unknown state'}")

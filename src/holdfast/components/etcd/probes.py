@@ -37,6 +37,6 @@ def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
     if len(healthy_hosts) >= quorum:
         return ""
     return (
-        f"{quorum} other members must be healthy to admit a new one, "
-        f"and {len(healthy_hosts)} are ({', '.join(healthy_hosts) or 'none'})"
+        f"{quorum} other members must be healthy to admit a new one "
+        f"(healthy now: {', '.join(healthy_hosts) or 'none'})"
     )

@@ -35,7 +35,7 @@ def read_broker(output: Output) -> Reading:
     majority that is required before a dead host can be replaced.
     """
     message = (
-        "the lock broker is down, and single workers and jobs need a broker. "
+        "the lock broker on this host is down; single workers and jobs need at least one running broker. "
         "To see why, run `holdfast plan`, or `journalctl -u etcd-locks` on that host"
     )
     return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: message} if output.exit_code else {})

@@ -62,18 +62,19 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if len(members) == 1:
         message = (
             f"etcd has one member ({members[0]}): "
-            f"losing it ends every automatic failover of {_describe_clients(spec)}"
+            f"if it is lost, {_describe_clients(spec)} cannot fail over automatically"
         )
         remedy = "give the database three hosts, or list three hosts in `layers.dcs.hosts`"
         yield Finding(message, members[0], remedy)
     elif majority := spec.majority_zone(members):
         zone, names = majority
-        message = f"{' and '.join(names)} share zone {zone}: losing it loses the etcd quorum"
+        message = f"{' and '.join(names)} share zone {zone}: if that zone fails, etcd loses its quorum"
         yield Finding(message, zone, "spread the dcs members over three zones, so that no zone holds a majority")
     exposed_names = ", ".join(sorted(exposed_hosts(spec).intersection(members)))
     if exposed_names and any(client.kind == "database" for client in _client_layers(spec)):
         message = f"root on {exposed_names} can take over the databases, which trust every member of etcd"
-        yield Finding(message, "layers.dcs.hosts", "name only hosts with a database, or a small host for etcd alone")
+        remedy = "list only database hosts, or small hosts that run nothing but etcd"
+        yield Finding(message, "layers.dcs.hosts", remedy)
 
 
 def outage(context: Context, loss: Loss) -> Outage:

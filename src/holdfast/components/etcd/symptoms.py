@@ -7,7 +7,7 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"slow fdatasync",
         "the disk of {host} is slow: writes take over a second",
-        "check the I/O load: holdfast host exec {host} -- cat /proc/pressure/io; a failing disk is slow, too",
+        "check the I/O load: holdfast host exec {host} -- cat /proc/pressure/io; the disk may also be failing",
     ),
     Symptom(
         Rank.PROCESS,

@@ -1,4 +1,4 @@
-"""Exim: accepts the mail of applications on their own host, and relays it to the user's mail service."""
+"""Exim: accepts mail from the applications on the same host, and relays it to the user's mail service."""
 
 from holdfast.components.exim.build import SPOOL, build, declare, place
 from holdfast.components.exim.inspection import inspections

@@ -81,10 +81,10 @@ def build(context: Context) -> tuple[Part, ...]:
 def _privilege_removal_steps() -> Iterator[Step]:
     """Yield the steps that remove Exim's setuid bit and divert its sendmail. Both survive package updates."""
     override = ("dpkg-statoverride", "--force-statoverride-add", "--update", "--add", "root", "root", "0755", BINARY)
-    yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), needs_only_packages=True)
+    yield Step("remove Exim's setuid bit", override, ("test", "!", "-u", BINARY), needs_only_packages=True)
     for path in SENDMAIL_PATHS:
         divert = ("dpkg-divert", "--quiet", "--local", "--rename", "--add", path)
-        yield Step(f"make room at {path}", divert, ("test", "-L", f"{path}.distrib"), needs_only_packages=True)
+        yield Step(f"move Exim's {path} aside", divert, ("test", "-L", f"{path}.distrib"), needs_only_packages=True)
 
 
 def _account_parts(service: MailService) -> Iterator[Part]:
@@ -129,7 +129,7 @@ def _render_admission_script(context: Context) -> str:
     senders = [(user, modes.get(user.layer, "catch")) for user in users]
     # `HOST_ITSELF` is the sender name for root's own mail.
     host_itself = HOST_ITSELF if context.spec.mail else ""
-    # While an application is being imported from its old server, its mail is refused until this file exists.
+    # While an application is being imported from its old server, its mail is refused until `opened_file` exists.
     gates = {name: opened_file(live_import) for name, live_import in sorted(context.spec.live_imports.items())}
     return _render(
         "admit.sh.j2", senders=senders, host_itself=host_itself, gates=gates, max_mails=MAX_MAILS, max_mib=MAX_MIB

@@ -26,8 +26,8 @@ def read_queues(answer: Answer, host: str) -> Observation:
     suspects = (
         Suspect(
             Strength.WEAK,
-            f"mail of {group['application']} on {host} is not delivered: {group['count']} {group['state']}, "
-            f"for up to {group['age_s']} s",
+            f"mail from {group['application']} on {host} has not been delivered: {group['count']} {group['state']}, "
+            f"the oldest for {group['age_s']} s",
             (mask_values(group["reason"]) or "no reason has been recorded yet",),
             "holdfast mail list",
             group["age_s"],

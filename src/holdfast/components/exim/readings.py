@@ -23,7 +23,9 @@ def read_relay(output: Output) -> Reading:
     if status["silent"]:
         return Reading(State.DOWN, reason=f"applications cannot send mail: {status['silent']}")
     if not status["runner"]:
-        return Reading(State.DEGRADED, reason="the queue runner's timer is stopped: no mail is tried again")
+        return Reading(
+            State.DEGRADED, reason="the queue runner's timer is stopped: failed deliveries are not retried"
+        )
     warnings = by_code(map(_make_warning, status["queued"]))
     return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows these mails" if warnings else "")
 
@@ -34,7 +36,7 @@ def _make_warning(group: dict[str, Any]) -> CodedWarning:
     The group's "age_s" and "reason" are those of its oldest mail. The text is "" for mail that is not stuck yet.
     """
     noun = "mail" if group["count"] == 1 else "mails"
-    mails = f"{group['count']} {noun} of {group['application']}"
+    mails = f"{group['count']} {noun} from {group['application']}"
     if group["state"] == "held":
         return Code.MAIL_HELD, f"{mails} held, because the application exceeded `mail.per_hour`: is it sending spam?"
     if group["state"] == "refused":

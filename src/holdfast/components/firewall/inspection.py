@@ -28,7 +28,7 @@ def read_foreign_rules(answer: Answer, host: str) -> Observation:
         rules = [line.strip() for line in body.splitlines() if _BLOCKING_RULE.search(line)]
         _family, _, table_name = table.partition(" ")
         if rules and not table_name.startswith("holdfast"):
-            summary = f"a firewall table on {host} that is not Holdfast's, {table}, blocks packets: {rules[0]}"
+            summary = f"another program's firewall table on {host} ({table}) blocks packets: {rules[0]}"
             next_command = f"holdfast host exec {host} -- nft list table {table}"
             suspects.append(Suspect(Strength.WEAK, summary, tuple(rules[1:4]), next_command))
     return Observation(suspects=tuple(suspects))

@@ -19,7 +19,10 @@ def read_table(answer: Answer) -> Reading:
     """Read the listing of the input chain, and the host's marker files."""
     output = Output(**answer["chain"])
     if answer["lockout"]:
-        reason = "this host was given up, or is a snapshot from before the cluster grew: reinstall and replace it"
+        reason = (
+            "this host was given up as lost, or has booted from a snapshot taken when it was the only server: "
+            "reinstall and replace it"
+        )
         return Reading(State.DOWN, reason=reason)
     if output.exit_code:
         return Reading(

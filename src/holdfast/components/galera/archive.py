@@ -67,7 +67,7 @@ def _seed_parts(context: Context) -> Iterable[Part]:
     nothing_to_print = ("test", "!", "-e", names.seed_message_file, "-a", "!", "-e", names.seed_wanted)
     print_message = ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', names.seed_message_file)
     of_layer = f" of {names.layer}" if names.layer else ""
-    yield Step(f"tell what the backups{of_layer} had", print_message, unless=nothing_to_print)
+    yield Step(f"report what was restored from the backups{of_layer}", print_message, unless=nothing_to_print)
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:

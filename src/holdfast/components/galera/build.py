@@ -70,7 +70,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         return Declaration(peers=(Peer(ports.group, "replication"),), identities=(names.purpose,))
     # The first alert reports a missing writer, which is normal at a standby site.
     alerts = alerts_for_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
-    # The server itself connects to the old database of a live import.
+    # During a live import, MariaDB itself connects to the old database through these ports.
     tunnel_ports = tuple(map(tunnel_port, spec.live_imports))
     return Declaration(
         offers=(
@@ -87,9 +87,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         # Before a database starts empty, it asks the backup store's program on this host whether there are backups.
         needs=(Need("store", layer.name, scope="here", optional=True, connects=False),),
         identities=(names.purpose,),
-        # The server's system user is untrusted, because an application can become MariaDB's superuser. The first
-        # layer's user holds a certificate of the `sql` CA, which other database engines accept too. So the firewall
-        # must block each layer's user from the ports of those engines, and from the ports of the other layers.
+        # The server's system user is untrusted, because an application can become MariaDB's superuser. So the
+        # firewall blocks that user from the ports of all other databases. TLS alone would not keep it out: the first
+        # layer's user holds a certificate of the `sql` CA, which other database engines accept too.
         untrusted_users=(UntrustedUser(User(names.user), ("sql",), local_ports=tunnel_ports),),
     )
 
@@ -135,7 +135,7 @@ def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, .
         reload=tool_argv("reload"),
         package_folders=(PACKAGE_DATA[context.spec.debian], PAM_TOOL_FOLDER),
     )
-    # The steps of one host need distinct names.
+    # The names of steps must be unique on a host, so they include the layer's name.
     of_layer = f" of {names.layer}" if names.layer else ""
     return (
         *(Package(name, unit) for name in ("mariadb-server", "galera-4")),
@@ -272,6 +272,7 @@ def _render_facts(context: Context) -> str:
         "domain": site_gtid_domain(context.spec),
         "report": site_report_path(context),
         "store": store.program if store else "",
+        # The keys "places" (repositories) and "questions" (check queries) are those of Holdfast 1.0.
         "places": store.repositories if store else (),
         "schedule": options.schedule,
         "questions": {
@@ -308,7 +309,7 @@ def switchover(context: Context, to_host: str) -> Task:
         context.member,
         own_names(context).tool_argv(SWITCHOVER, *((to_host,) if to_host else ())),
         description=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
-        reason="every member has all changes, so routers only redirect clients to the new writer",
-        interruption="sessions are closed after their current work, within 2.5 s, and are reopened",
+        reason="every member has all changes, so routers need only redirect clients to the new writer",
+        interruption="sessions get up to 2.5 s to finish their current work, and must then reconnect",
         pending=until_role_left(context.member, "writer"),
     )

@@ -156,7 +156,10 @@ class DumpTranslator:
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{format_default_collation(self.collation)}"}}'
-            message = f"the database's new collation (set `{parameter}` if new tables name only a character set)"
+            message = (
+                "the database's default collation changes (to apply it also to new tables that specify only a "
+                f"character set, set `{parameter}`)"
+            )
             self.contents.record_change(message, self.collation)
         for table in sorted(self._tables_without_key):
             self.contents.record_change(

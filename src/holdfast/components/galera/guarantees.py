@@ -6,16 +6,18 @@ from holdfast.model.spec import Layer, Spec
 
 LIMITATIONS = {
     Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
-    "it. The last server with data continues alone if the others were shut down, or if an arbitrator supports it.",
+    "it. The last server with data continues alone if the others were shut down, or if it has an arbitrator's vote.",
     Feature.ISOLATION: "Whoever takes over one application can become MariaDB's superuser, and read and change the "
-    "databases of all applications, because Galera's members run some of each other's statements unchecked.",
+    "databases of all applications, because Galera runs some replicated statements without checking privileges.",
     Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
     Feature.EXACT_RESTORE: "MariaDB's restore target has a precision of one second. Transactions that began in that "
     "second are not restored.",
-    Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications keep their release; no migration runs again.",
+    Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications stay on their current release, and "
+    "migrations are not run again.",
     Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
-    Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a whole dump, and needs a new one after a "
-    "restore or the loss of a site. For a large database that takes hours, in which the standby cannot take over.",
+    Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a full dump, and needs a new one after a "
+    "restore or the loss of a site. For a large database that takes hours, during which the standby "
+    "cannot take over.",
     Feature.COUNTED_LOSS: "After the loss of a site, Holdfast reports the time up to which MariaDB's data is "
     "complete, but not how many transactions were lost.",
 }

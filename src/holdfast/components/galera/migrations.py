@@ -8,7 +8,7 @@ from holdfast.model.probes import Output, Probe, Reading, State, command
 COPIED_BYTES_PER_S = 10 * 2**20
 MAX_LISTED_TABLES = 3
 _STALL_WARNING = (
-    "while `before_release` changes a table, all writes of all applications wait, and nothing aborts the change"
+    "while `before_release` changes a table, all writes of all applications wait, however long the change takes"
 )
 
 

@@ -26,8 +26,8 @@ PACKAGE_DATA = {Debian.TRIXIE: STANDARD.data, Debian.FORKY: "/var/lib/mariadb"}
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 # The cluster's GTID domain. A member's unreplicated changes use another domain.
 DOMAIN = 1
-# The script that apt runs before an update. It removes `debian-*.flag` files that an attacker may have put
-# into the data directory to block the update.
+# The script that apt runs before an update. Debian's package reads the version of the data from `debian-*.flag` files
+# in the data directory. An attacker could forge them to block the update, so the script removes all false ones.
 FLAGS_SCRIPT = f"{LIBRARY}/galera-flags"
 
 

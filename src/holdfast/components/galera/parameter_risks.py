@@ -20,16 +20,16 @@ RISKS = (
     ),
     Risk("innodb_flush_method", one_of("nosync", "littlesync", "o_direct_no_fsync"), "a power cut can lose commits"),
     Risk("sync_frm", _OFF, "a power cut can lose the definition of a table"),
-    Risk("innodb_fast_shutdown", one_of("2"), "every stop is a crash, and an upgrade may fail after one"),
+    Risk("innodb_fast_shutdown", one_of("2"), "every shutdown acts like a crash, so upgrades may fail"),
     Risk("innodb_file_per_table", _OFF, "dropped tables never give their disk space back"),
-    Risk("innodb_strict_mode", _ON, "members may refuse a schema change that another one has made"),
+    Risk("innodb_strict_mode", _ON, "a schema change may succeed on one member and fail on the others"),
     Risk("ignore_builtin_innodb", _ON, "Galera replicates InnoDB tables only"),
     Risk(
         "innodb_encrypt_.*|encrypt_tmp_.*|aria_encrypt_tables",
         _ENABLED,
         "this needs a key plugin, and none is set up",
     ),
-    Risk("slave_skip_errors", _ENABLED, "a replica skips changes, and differs from then on without an error"),
+    Risk("slave_skip_errors", _ENABLED, "a replica skips changes that fail, so its data silently diverges"),
     Risk(
         "slave_exec_mode", one_of("idempotent"), "a replica reports no error when its rows differ from the source's"
     ),
@@ -62,16 +62,16 @@ RISKS = (
         _SET_PER_SESSION,
     ),
     Risk("sql_mode", one_of(""), "values that do not fit are cut off without an error", _SET_PER_SESSION),
-    Risk("character_set_server", other_than("utf8mb4"), "this character set cannot store every name, or any emoji"),
+    Risk("character_set_server", other_than("utf8mb4"), "this character set cannot store emoji or some names"),
     Risk("autocommit", _OFF, "programs that send no COMMIT lose their writes", _SET_PER_SESSION),
-    Risk("sql_safe_updates", _ON, "updates and deletes without a key fail, also in migrations", _SET_PER_SESSION),
+    Risk("sql_safe_updates", _ON, "updates and deletes that use no key fail, even in migrations", _SET_PER_SESSION),
     Risk(
         "completion_type", other_than("no_chain"), "this changes what COMMIT does for every program", _SET_PER_SESSION
     ),
     Risk(
         "transaction_isolation",
         one_of("read-uncommitted"),
-        "queries see changes that are rolled back later",
+        "queries see uncommitted changes, which may be rolled back later",
         _SET_PER_SESSION,
     ),
     Risk("query_cache_type", _ENABLED, "the query cache makes all queries wait for one lock"),
@@ -83,7 +83,7 @@ RISKS = (
     Risk(
         "max_statement_time|(wait|net_read|net_write|idle_.*)_timeout",
         below(2),
-        "this aborts ordinary work",
+        "such a short timeout aborts ordinary work",
         _SET_PER_SESSION,
     ),
     Risk(
@@ -93,7 +93,7 @@ RISKS = (
         "give it a unit, such as 64M",
     ),
     Risk(
-        "wsrep_max_ws_rows|max_join_size", below(10_000), "statements fail above this many rows, also in migrations"
+        "wsrep_max_ws_rows|max_join_size", below(10_000), "statements on more rows than this fail, even in migrations"
     ),
     Risk(
         "(sort|join|read|read_rnd)_buffer_size",

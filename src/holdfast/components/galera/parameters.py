@@ -29,7 +29,7 @@ _MANAGED_VARIABLES = {
         "innodb_data_file_path|innodb_page_size|lower_case_table_names"
     ),
     "the cluster's own certificates are used": "require_secure_transport|ssl_.*",
-    "no commit may be lost when all servers lose their power": (
+    "another value could lose commits if all servers lose their power": (
         "innodb_doublewrite|innodb_flush_log_at_trx_commit|innodb_force_recovery|sync_binlog"
     ),
     "replication depends on it": (
@@ -130,7 +130,7 @@ def format_value(name: str, value: Scalar) -> str | None:
 
 
 def _find_unknown_items(parameter: Parameter, text: str) -> list[str]:
-    """Return the items of a list that the variable does not accept. An item may have a switch: ``mrr=on``."""
+    """Return the items of a list that the variable does not accept. An item may have a value: ``mrr=on``."""
     items = (entry.partition("=")[0].strip() for entry in text.split(","))
     return [item for item in items if item and item.lower() not in {choice.lower() for choice in parameter.values}]
 

@@ -69,7 +69,7 @@ def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
         member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
     }
     return tuple(
-        f"{host} and {other} run two clusters (split brain): the writes of one cluster will be lost"
+        f"{host} and {other} are in two separate clusters (split brain): the writes of one cluster will be lost"
         for host, other in combinations(sorted(members_seen_by), 2)
         if host not in members_seen_by[other].split(", ") and other not in members_seen_by[host].split(", ")
     )
@@ -79,4 +79,4 @@ def explain_irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". Only a serving member is certain to have all data."""
     if any(reading.role in SERVING_ROLES for reading in others.values()):
         return ""
-    return "no other member is serving, so the newest data may be on its disk alone"
+    return "no other member is serving, so this member may have the only copy of the newest data"

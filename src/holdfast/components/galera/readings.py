@@ -74,11 +74,11 @@ def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuil
     """
     warnings, drift = dict(reading.warnings), state.get("drift", {})
     if drifted_settings := drift.get("settings"):
-        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(drifted_settings)}: {APPLY_REMEDY} resets that"
+        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(drifted_settings)}: run {APPLY_REMEDY} to reset"
     if accounts := drift.get("accounts"):
         warnings[Code.ACCOUNTS_DRIFT] = f"accounts: {'; '.join(accounts)}"
     if folders := " and ".join(state.get("quarantines", ())):
-        warnings[Code.DATA_QUARANTINED] = f"a repair has kept old data in {folders}: delete it if nothing is missing"
+        warnings[Code.DATA_QUARANTINED] = f"a repair kept old data in {folders}: delete it if no data was lost"
     if damage := state.get("corrupt"):
         advice = "restore a backup: holdfast restore" if is_alone else f"rebuild this member: {rebuild}"
         warnings[Code.DATA_CORRUPT] = f"{damage}; {advice}"
@@ -94,18 +94,18 @@ def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuil
     if reading.reason.startswith("needs a full state transfer"):
         reading = replace(reading, remedy=f"free disk space, or discard the old data: {rebuild}")
     elif reading.reason.startswith("cannot start: the data cannot be read"):
-        reading = replace(reading, remedy=f"holdfast diagnose may know the cause; if files are damaged: {rebuild}")
+        reading = replace(reading, remedy=f"run holdfast diagnose for the cause; if files are damaged: {rebuild}")
     return replace(reading, warnings=warnings)
 
 
 def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert_command: str) -> Iterator[CodedWarning]:
     remedy = f"to convert such tables, run this as root on the writer: {convert_command}"
     if names := tables.get("unreplicated"):
-        yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {remedy}"
+        yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are neither replicated nor backed up; {remedy}"
     if names := tables.get("keyless"):
         yield (
             Code.TABLE_WITHOUT_KEY,
-            f"no primary key in {', '.join(names)}: a large change stops all writes; {remedy}",
+            f"no primary key in {', '.join(names)}: changing many rows blocks all writes; {remedy}",
         )
 
 
@@ -158,10 +158,10 @@ def _read_waiting_member(state: dict[str, Any], force_command: str) -> Reading:
     if seeding is not None:
         # The cluster is empty, and is being filled from its backups. "restores" is set once a backup was found.
         if "failed" in seeding:
-            remedy = "it retries automatically until the backups are reachable"
+            remedy = "wait: the member retries until the backups are reachable"
             return Reading(State.DOWN, reason=reason, remedy=remedy)
         return Reading(State.STARTING, reason=reason, is_full_copy="restores" in seeding)
-    remedy = "it continues automatically"
+    remedy = "wait: the member will continue automatically"
     if "which does not answer" in reason:
         remedy = (
             "bring the missing member back; "

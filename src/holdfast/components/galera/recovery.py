@@ -41,7 +41,7 @@ def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
     """Parse the output of `service/recovery_target.py`. Raises NoRecoveryTargetError."""
     if output.exit_code:
         raise NoRecoveryTargetError(
-            output.stderr.strip() or "no recovery target was found; does holdfast plan show changes?"
+            output.stderr.strip() or "no recovery target was found; check holdfast plan for unapplied changes"
         )
     return tuple(_to_recovery_target(job) for job in json.loads(output.stdout))
 
@@ -111,7 +111,7 @@ def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
     return Task(
         restorer.member,
         own_names(restorer).tool_argv("restore", "prepare", json.dumps(job)),
-        description=f"{restorer.member.name} recovers a copy from the backups, beside the database",
+        description=f"{restorer.member.name} restores the backups into a separate copy of the database",
         reason="the database keeps running; if this fails, nothing has changed",
         interruption="",
         pending=pending,
@@ -137,7 +137,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
     return Task(
         context.member,
         own_names(context).tool_argv("restore", "hold", json.dumps(job)),
-        description=f"{context.member.name} stops" + (", as the last one" if is_last else ""),
+        description=f"{context.member.name} stops" + (" last" if is_last else ""),
         reason="no client may read or write data that is about to be replaced",
         interruption="the database is unavailable until it is restored" if is_last else "",
         pending=pending,

@@ -54,7 +54,9 @@ def site_parts(context: Context) -> tuple[Part, ...]:
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Return the command that drops the other site's account and the heartbeat, after a site was removed.
+    """Return the command that cleans up after a site was removed.
+
+    It drops the replication account, and the heartbeat and lineage tables of `service/site.py`.
 
     A heartbeat contains the term, a counter of site switches. That counter restarts at 1 if a second site is added
     later, and the higher number in an old heartbeat would then keep the database read-only.

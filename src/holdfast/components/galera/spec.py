@@ -38,7 +38,7 @@ class GaleraOptions(FirstLayerOptions):
     )
     arbitrator: str = Field(
         default="",
-        description="One of the layer's hosts that only votes and keeps no data, so a small server will do.",
+        description="The host of this layer that only votes for the quorum. It keeps no data, so it can be small.",
     )
     mutual_trust: bool = Field(
         default=False,

@@ -9,7 +9,7 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"No space left on device|[Ee]rror number 28\b|Disk is full writing",
         "the disk of {host} is full: MariaDB cannot save anything there",
-        "find what grows: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
+        "see what uses the space: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
         "MariaDB resumes automatically when space is free",
         unit=UNIT,
     ),
@@ -17,7 +17,7 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"^its disk is full.*: restarting the server",
         "the disk of {host} is full: its MariaDB has left the cluster, so that the others can continue",
-        "find what grows: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
+        "see what uses the space: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
         "MariaDB rejoins automatically when space is free",
         unit=STATUS_UNIT,
     ),
@@ -39,13 +39,14 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"^wait: waits for (?P<missing>\S+), which does not answer",
         "MariaDB on {host} does not start without {missing}, which may have newer data and does not answer",
-        "bring {missing} back; if it is gone for good, holdfast status has the command to start without it",
+        "bring {missing} back; if it is gone for good, holdfast status shows the command to start without it",
         unit=UNIT,
     ),
     Symptom(
         Rank.SILENCE,
         r"failed to reach primary view",
-        "MariaDB on {host} reached no other member that runs the cluster (ports 4567, 4568, 4444 in the first layer)",
+        "MariaDB on {host} reached no other member that has a quorum "
+        "(the first MariaDB layer uses ports 4567, 4568 and 4444)",
         "either a firewall blocks these ports, or the others have no quorum: holdfast status shows their state",
         unit=UNIT,
     ),

@@ -56,7 +56,7 @@ BRICKS = "/var/lib/files"
 VOLUMES, RUN_FOLDER = "/var/lib/glusterd/vols", "/run/gluster"
 # GlusterFS runs these hooks on every server: "pre" before an operation on the volume, "post" a few seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1"
-# Selects the CA that signs the certificates.
+# Each certificate purpose has its own CA. This is the purpose of GlusterFS's certificates.
 CERTIFICATE_PURPOSE = SharedFolderTerms.kind
 STEP_TIMEOUT_S = 240.0
 
@@ -234,7 +234,7 @@ def _credential_links() -> Iterator[Part]:
 
 
 def _witness_parts() -> Iterator[Part]:
-    """Yield the on-demand service that answers other servers before their bricks start, and receives bulk loads."""
+    """Yield the on-demand service that other servers query before their bricks start. It also receives bulk loads."""
     service = _render("witness@.service.j2", bricks=BRICKS)
     yield File(f"{UNIT_FOLDER}/{WITNESS_NAME}@.service", service)
     yield from running_unit(f"{WITNESS_NAME}.socket", _render("witness.socket.j2", port=WITNESS_PORT))
@@ -259,12 +259,10 @@ def _volume_steps(context: Context) -> Iterator[Part]:
     """Yield the step that creates this host's brick. The first host creates the volume in an earlier step."""
     if context.host.name == context.layer.hosts[0]:
         argv = (PROGRAM, "volume")
-        note = (
-            ", for containers (if it is in use, it stops for some seconds)" if _has_container_volumes(context) else ""
-        )
-        yield Step(f"the volume of shared files{note}", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
+        note = " for containers (a volume in use stops for a few seconds)" if _has_container_volumes(context) else ""
+        yield Step(f"set up the volume of shared files{note}", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
     argv = (PROGRAM, "copy")
-    yield Step("the copy of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
+    yield Step("set up this host's copy of the shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
 
 
 def _folder_steps(context: Context) -> Iterator[Part]:

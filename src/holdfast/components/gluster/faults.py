@@ -36,7 +36,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "gluster-majority-down",
             title="kill two of the three servers of the shared files and keep them from starting",
             target="everyone",
-            promise="nobody can read or write shared files until one of the two is back; no file gets two versions",
+            promise="nobody can read or write shared files until one of the two is back; there is no split brain",
             diagnosis="two of the three copies of shared files are down: the third refuses reads and writes",
             injections=keep_majority_down,
             is_drill=True,

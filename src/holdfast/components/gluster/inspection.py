@@ -32,7 +32,7 @@ def read_folder(answer: Answer, host: str) -> Observation:
     for resource in ("space", "inodes"):
         if answer[resource] >= FULL_FRACTION:
             # GlusterFS reports its reserve as used, so the disk itself may not be completely full.
-            summary = f"{name} refuses uploads: the disk of one of its copies is short of {resource}"
+            summary = f"{name} refuses uploads: a disk that stores it is short of {resource}"
             suspects.append(Suspect(Strength.SATURATED, summary, (), "holdfast host exec all -- df -h /var/lib"))
     figures = (f"{lookup_ms:.1f} ms for a lookup", f"{1 - answer['space']:.0%} available")
     return Observation(figures, tuple(suspects))

@@ -88,6 +88,6 @@ def _scrub_warning(due_scrub: dict[str, Any], last_scrub: dict[str, Any]) -> War
     if due_scrub.get("for_s", 0) > SCRUB_OVERDUE_S:
         return {Code.SCRUB_OVERDUE: f"the weekly scrub is overdue: see journalctl -u {SCRUB_UNIT}"}
     if last_scrub.get("healed") and last_scrub["cause"] == "routine":
-        text = f"the last scrub healed {last_scrub['healed']} files that differed without a crash: check the disks"
+        text = f"the last scrub healed {last_scrub['healed']} files, but no crash explains it: check the disks"
         return {Code.SCRUB_FOUND_DAMAGE: text}
     return {}

@@ -23,8 +23,8 @@ class FolderOptions(SharedFolderOptions):
 
     locking: bool = Field(
         default=False,
-        description="Set this if an application changes a file in place under `flock`, such as a counter or a JSON "
-        "list; otherwise such changes get lost. The option turns off the caches of each host, so reading is slower.",
+        description="Set this if an application locks a file with `flock` and changes it in place, as with a counter "
+        "or a JSON list; otherwise such changes get lost. It turns off caching on each host, so reading is slower.",
     )
 
 
@@ -33,7 +33,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield from _check_hosts(spec, layer)
     yield from _check_applications(spec, layer)
     if FolderOptions.of(layer).write_behind and FolderOptions.of(layer).locking:
-        message = "the next holder of a lock would miss delayed writes"
+        message = "`write_behind` delays writes, so the next process to lock a file would not see them"
         yield Problem(("layers", layer.name, "write_behind"), message, "remove either `write_behind` or `locking`")
 
 

@@ -12,7 +12,7 @@ from holdfast.model.outage import outage_if_all_fail
 
 component = Component(
     name="haproxy",
-    purpose="routes requests to healthy servers, and the application to its database",
+    purpose="routes requests to healthy servers, and connects applications to their databases",
     place=place,
     declare=declare,
     build=build,

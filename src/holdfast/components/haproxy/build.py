@@ -55,7 +55,7 @@ MIN_SESSIONS = 10
 
 @dataclass(frozen=True, slots=True)
 class Cache:
-    """A cache, for the template.
+    """The values that the configuration template needs for one cache.
 
     - ``suffix``: the suffix of its backend's name, or "" for the default cache.
     - ``checks``: the steps of the health check, each a text to send and the expected response.
@@ -74,7 +74,7 @@ class Cache:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database, for the template.
+    """The values that the configuration template needs for one database.
 
     - ``suffix``: the suffix of its backends' names, or "" for the default database.
     - ``servers``: this site's servers. If all of them take writes, they are tried in this order.

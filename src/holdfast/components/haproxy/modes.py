@@ -27,8 +27,8 @@ SETTINGS = f"{FOLDER}/settings.json"
 # The mode files are inside HAProxy's chroot, where it sees them at `CHROOT_MODES_DIR`.
 MODES_DIR, CHROOT_MODES_DIR = "/var/lib/haproxy/modes", "/modes"
 START_UNIT, SPREAD_UNIT, PEERS_UNIT = "edge-modes.service", "edge-modes-spread.service", "edge-modes-peers"
-# How long a request may wait in the mode "hold". The proxy in front of HAProxy waits longer than this when it sends a
-# request's body.
+# How long a request may wait in the mode "hold". HAProxy does not read the request's body meanwhile, so the proxy in
+# front of it must have a longer send timeout.
 HOLD_S = 60
 
 

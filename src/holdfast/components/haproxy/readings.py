@@ -11,7 +11,7 @@ from holdfast.model.warnings import by_code
 # Keyed by the kind of backend. If a layer has a custom name, its backends are called KIND-NAME.
 _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 # Each host may open a limited share of a database's connections. A warning appears when it uses this fraction of its
-# share. The threshold is high, because it is normal for connection pools to keep most of them open.
+# share. The threshold is high, because connection pools normally keep most of their connections open.
 _CONNECTION_WARNING_FRACTION = 0.9
 
 

@@ -20,6 +20,6 @@ SYMPTOMS = (
     Symptom(
         Rank.FOLLOWS,
         r"^backend sql_leader\S* has no server available",
-        "applications on {host} reached no database that takes writes",
+        "applications on {host} could not reach a writable database",
     ),
 )

@@ -72,7 +72,7 @@ def declare(spec: Spec, host: Host) -> Declaration:
     """
     if not spec.of_kind("edge"):
         return Declaration()
-    peers = (Peer(HEALTH_PORT, "whether applications are well"),)
+    peers = (Peer(HEALTH_PORT, "application health checks"),)
     if not is_edge(spec, host):
         return Declaration(needs=(Need("http", scope="here", starts_first=False, optional=True),), peers=peers)
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.

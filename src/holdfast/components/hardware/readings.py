@@ -8,7 +8,7 @@ from holdfast.model.warnings import Code, Warnings, by_code
 
 Device = Mapping[str, Any]
 
-# A report is stale at this age, which is three intervals of the timer.
+# A report is stale at this age: three intervals of the timer that writes it.
 STALE_S = 1800
 # The number of new errors per week that is normal for a healthy device. Counters not listed here tolerate none.
 TOLERATED_WEEKLY_ERRORS = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}

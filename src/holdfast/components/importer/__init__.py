@@ -6,7 +6,7 @@ from holdfast.model.contract import Component, Rules
 
 component = Component(
     name="importer",
-    purpose="follows your old server until the cutover",
+    purpose="replicates data from your old server until the cutover",
     beside_kind="app",
     vital=False,
     place=place,

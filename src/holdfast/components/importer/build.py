@@ -51,12 +51,12 @@ def _database_hosts(spec: Spec, application: Layer) -> tuple[str, ...]:
 
 def check(spec: Spec, application: Layer) -> Iterator[Problem]:
     """Refuse changes of the cluster file that an import in progress would not survive."""
-    path, hint = ("layers", application.name), "undo the edit until holdfast app import --cutover or --abort has run"
+    path, hint = ("layers", application.name), "undo the edit, or first run holdfast app import --cutover or --abort"
     options = AppOptions.of(application)
     if spec.sites:
         yield Problem(("sites",), f"a second site cannot be added while {application.name} is imported", hint)
     if not options.closed_until_import:
-        yield Problem(path, "`closed_until_import` must stay while the application is imported", hint)
+        yield Problem(path, "`closed_until_import` must stay set while the application is being imported", hint)
     for folder in spec.live_imports[application.name].folders:
         if folder not in options.files:
             yield Problem(path, f"the folder {folder} is being imported, so it must stay in `files`", hint)

@@ -33,16 +33,16 @@ FAILOVER_S = 1.0
 # If a hosting provider routes the address, the new holder calls the provider's API after this further delay. During
 # the delay, the holder confirms its role and finds out where the provider currently routes the address.
 PROVIDER_CALL_DELAY_S = 2.0
-# A host that has been silent this long is no longer counted in the quorum. Also, a host that gave up the address to
-# a suspected other holder may take the address again after this time.
+# A host that has been silent this long is no longer counted in the quorum. Also, a host that gave up the address
+# because another host seemed to hold it may take the address again after this time.
 PEER_MEMORY_S = 90.0
 # The interval at which a holder repeats its gratuitous ARP, for the first host, the second host, and so on. After a
 # partition, two holders may both reach the clients, which follow the latest announcement. With equal intervals, the
 # wrong holder could always be the last to announce.
 ARP_INTERVALS_S = (2, 3, 5, 7, 11)
 # The first host's VRRP priority, the bonus for holding the address, and the penalty for a failed health check.
-# The bonus keeps a recovered host from taking the address back. The penalty lowers any priority to at most 20, and a
-# healthy host has at least 20.
+# The bonus keeps a recovered host from taking the address back. The penalty ranks a failing host below every healthy
+# one: it lowers any priority to 20 or less, and a healthy host has more than 20.
 FIRST_PRIORITY, HOLDER_BONUS, FAILED_CHECK_PENALTY = 120, 100, 200
 
 
@@ -78,8 +78,8 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     move_s, promised_s = address_move_s(spec), spec.promises.rto_s
     if not spec.edge.moved_by_provider or len(spec.hosts_of("edge")) == 1 or move_s <= promised_s:
         return ()
-    message = f"`rto` is {promised_s:g} s, but no visitor gets in for up to {move_s:g} s when the address must move"
-    hint = f"promise {move_s:g}s or more; or lower `announce.takes`, if your provider is faster"
+    message = f"`rto` is {promised_s:g} s, but the site is down for up to {move_s:g} s when the address must move"
+    hint = f"promise {move_s:g}s or more, or lower `announce.takes` if your provider moves the address faster"
     return (Problem(("promises", "rto"), message, hint),)
 
 

@@ -18,8 +18,8 @@ def read_vrrp(answer: Answer) -> Reading:
         reason = facts.pop("why", "")
         return Reading(State.DEGRADED if reason else State.OK, role, reason, facts)
     if facts["unit"] == "active":
-        reason = "vip-watch does not run: the address would stay on this host even if its edge stopped answering"
+        reason = "vip-watch is not running: the address would stay on this host even if its edge stopped answering"
         return Reading(State.DEGRADED, role, reason, facts)
     if facts["unit"] in ("activating", "reloading"):
         return Reading(State.STARTING, role, "keepalived is starting", facts)
-    return Reading(State.DOWN, role, f"keepalived does not run ({facts['unit']})", facts)
+    return Reading(State.DOWN, role, f"keepalived is not running ({facts['unit']})", facts)

@@ -26,7 +26,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             title="empty the cache on {hosts} at once",
             target="everyone",
             promise="customers are served within the promised time, although all cached data must be recreated",
-            diagnosis="the cache on {hosts} was emptied: every first request for a key is a miss",
+            diagnosis="the cache on {hosts} was emptied: the first request for each key is a cache miss",
             injections=on_each_host(addresses, lambda host: _inject_flush(host, addresses[host])),
             codes=("H2",),
         ),

@@ -44,7 +44,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     host_count = len(layer.hosts)
     lost_keys = f"1/{host_count} of the keys" if host_count > 1 else "all keys"
     message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {lost_keys}"
-    remedy = "store only data there that the application can recreate"
+    remedy = "use this cache only for data that the application can recreate"
     data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity=Severity.LOW)
     applications = [
         other.name

@@ -73,7 +73,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     return (
         Fault(
             name="nginx-workers-hang",
-            title="stop the workers on {hosts}; the master and the open ports stay",
+            title="stop the workers on {hosts}; the master keeps running and the ports stay open",
             target="vip_holder",
             promise="the floating address moves to a host whose edge answers",
             diagnosis="the edge of {hosts} accepts connections but never answers: its workers are stopped",
@@ -82,9 +82,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         ),
         Fault(
             name="nginx-config",
-            title="put a wrong line into the configuration on {hosts} and reload",
+            title="put an invalid line into the configuration on {hosts} and reload",
             target="vip_holder",
-            promise="the wrong configuration is refused and the old one goes on serving",
+            promise="the invalid configuration is refused and the old one stays in use",
             diagnosis="the configuration of nginx on {hosts} is wrong: a reload was refused, a restart would fail",
             injections=on_each_host(hosts, _break_config),
             codes=("F1",),

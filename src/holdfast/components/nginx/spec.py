@@ -33,7 +33,7 @@ class NginxOptions(EdgeOptions):
     certificate: str = Field(default="", description="Your own certificate file (PEM, with chain) beside this file.")
     key: str = Field(
         default="",
-        description="The private key file of `certificate`. Without the two, the cluster's CA issues a certificate.",
+        description="The private key file of `certificate`. Omit both to get a certificate from the cluster's CA.",
     )
     plain_http: Literal["redirect", "serve"] = Field(
         default="redirect", description="Whether port 80 redirects clients to HTTPS, or serves them unencrypted."
@@ -52,7 +52,8 @@ class NginxOptions(EdgeOptions):
         default=60,
         ge=1,
         le=3600,
-        description="Seconds the application may be silent during a request. A stream may be idle for an hour.",
+        description="How many seconds a request waits for the next data from the application. WebSockets and event "
+        "streams may be idle for an hour.",
     )
     connections_per_client: int = Field(
         default=2000,
@@ -149,7 +150,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield from script_findings(script or "", f"layers.{layer.name}.{option}")
     if announce and announce.command and announce.command in (announce.dry_run, announce.is_here):
         message = "`dry_run` or `is_here` is the same as `command`: every host that runs it takes over the traffic"
-        yield Finding(message, f"layers.{layer.name}.announce", "use read-only commands for those two")
+        yield Finding(message, f"layers.{layer.name}.announce", "make `dry_run` and `is_here` read-only")
     for option in ("announce.command", "announce.is_here"):
         if scripts[option] in _PLACEHOLDER_COMMANDS:
             message = "this command never asks the provider, so traffic stays with a dead host"
@@ -160,7 +161,7 @@ def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str,
     """Yield (option, message, remedy) for options that weaken HTTPS, or let visitors forge their address."""
     options = NginxOptions.of(layer)
     if options.plain_http == "serve" and not options.http_proxies:
-        yield "plain_http", "the site also answers without encryption, logins included", "remove this option"
+        yield "plain_http", "the site, including logins, is also served without encryption", "remove this option"
     for network in map(ip_network, options.trusted_proxies):
         # A public network of /8 or larger cannot be a proxy's: even the largest CDN networks are smaller.
         if network.prefixlen <= 8 and not network.is_private:
@@ -185,7 +186,7 @@ def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str,
 def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
     """Yield (option, message, remedy) for limits that ordinary visitors would hit."""
     if options.requests_per_minute.get("/", 60) < 60:
-        message = "the limit for / counts every image and script: ordinary visitors get a 429"
+        message = "the limit for / also counts requests for images and scripts: ordinary visitors get a 429"
         yield "requests_per_minute", message, "limit only paths such as /login"
     if options.connections_per_client < 50:
         yield "connections_per_client", "one browser can exceed this limit, and then gets a 429", "write 200 or more"

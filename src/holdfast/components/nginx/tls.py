@@ -43,7 +43,7 @@ def check_certificate(
 
 def _format_hint(texts: Mapping[str, str]) -> str:
     if "PRIVATE KEY-----" in texts["certificate"]:
-        return "it holds a private key: did you mean it for the option `key`?"
+        return "it holds a private key: did you mean to set the option `key` to this file?"
     return "a PEM file begins with -----BEGIN CERTIFICATE-----; openssl x509 converts other formats"
 
 

@@ -38,7 +38,9 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
         return ()
     suggested_count = 3 if len(spec.hosts) >= 3 else 1
     hosts = ", ".join(host.name for host in spec.hosts[:suggested_count])
-    message = "scheduled patching needs a dcs for the lock by which hosts take turns, and this cluster has no dcs"
+    message = (
+        "scheduled patching needs a dcs to hold the lock that makes hosts take turns, but this cluster has no dcs"
+    )
     return (Problem(("patch", "every"), message, f"add `dcs: {{hosts: [{hosts}]}}` under `layers`"),)
 
 

@@ -37,7 +37,7 @@ def read_patching(answer: Answer) -> Reading:
     facts = {name: str(value) for name, value in metrics.items()}
     failure = result.get("failure", "").partition("\n")[0]
     if phase == "failed":
-        reason = f"patching has stopped here: {failure or 'it is being tried again'}"
+        reason = f"patching has stopped here: {failure or 'a retry is in progress'}"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=result.get("remedy", ""))
     if phase != "done":
         return Reading(
@@ -65,9 +65,9 @@ def _days_unpatched(pending_updates: Mapping[str, Any], now_s: int) -> int:
 
 def _update_warnings(pending_updates: Mapping[str, Any], now_s: int) -> Iterator[CodedWarning]:
     if (days := int(now_s - pending_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
-        yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast host patch --check says why"
+        yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: see holdfast host patch --check"
     elif fetch_problem := pending_updates.get("unknown"):
-        yield Code.PACKAGE_LISTS_STALE, f"{fetch_problem}: apt-get update on that host says why"
+        yield Code.PACKAGE_LISTS_STALE, f"{fetch_problem}: run apt-get update on that host to see why"
     if pending_updates["since_s"]:
         days = _days_unpatched(pending_updates, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")

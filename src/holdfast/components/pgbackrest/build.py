@@ -46,7 +46,7 @@ TLS = f"{CONFIG_FOLDER}/tls"
 DATABASE_CONFIG, REPOSITORY_CONFIG = f"{CONFIG_FOLDER}/pgbackrest.conf", f"{CONFIG_FOLDER}/repository.conf"
 PUSH_SCRIPT, FETCH_SCRIPT = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch"
 PROGRAM = f"{LIBRARY}/pgbackrest-tool"
-# The file with each database's settings for restoring a copy beside production.
+# The file with each database's settings for restoring a backup into a temporary second server.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
 RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
 KEY_SECRET = "backup/key"  # noqa: S105 (the secret's name, not its value)

@@ -85,7 +85,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _check_offsite_state(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse off-site backups unless the cluster's state is uploaded too. It holds the key that decrypts them."""
+    """Refuse off-site backups unless the cluster's state, which holds their decryption key, is uploaded too."""
     is_offsite = any(repository.offsite for repository in repositories(spec, layer))
     # Files and other kinds of database are backed up by another program, which uploads the state as well.
     has_other_backups = any(
@@ -93,8 +93,8 @@ def _check_offsite_state(spec: Spec, layer: Layer) -> Iterator[Problem]:
         for other in spec.layers.values()
     )
     if is_offsite and wal_database_hosts(spec) and not can_store_state(spec) and not has_other_backups:
-        message = f"on Debian {spec.debian}, only backups of files take the key of the backups off-site"
-        yield Problem(("layers", layer.name, "to"), message, "name a folder under an application's `files`")
+        message = f"on Debian {spec.debian}, the backups' encryption key is copied off-site only with file backups"
+        yield Problem(("layers", layer.name, "to"), message, "add a folder to an application's `files`")
 
 
 def credential_files(layer: Layer) -> Mapping[str, str]:
@@ -134,7 +134,7 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
             server = target.sftp.server
         if server.partition(":")[0] in cluster_addresses:
             problem = f"{server} is in this cluster: those backups are not off-site"
-            yield Finding(problem, f"{option_path}.to", "name a server elsewhere")
+            yield Finding(problem, f"{option_path}.to", "use a server outside the cluster")
         if target.sftp and re.match("/(tmp|var/tmp|run|dev|proc|sys|etc|boot)(/|$)", target.sftp.path):
             problem = f"{target.sftp.path} is a temporary or system folder: backups are not safe there"
             yield Finding(problem, f"{option_path}.to", "give them a folder such as /srv/backups")
@@ -148,7 +148,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     for name, count in Counter(repository.location for repository in all_repositories).items():
         if count > 1:
             problem = f"{count} repositories are called {name}: one of them may lack backups without anybody noticing"
-            yield Finding(problem, option_path, "give each bucket a unique name, and list an SFTP server once")
+            yield Finding(problem, option_path, "give each bucket a unique name, and list each SFTP server only once")
     for name, query in BackupOptions.of(layer).check.items():
         if not re.match(r"(?i)[\s(]*(select|with|table|values|show|--|/\*)", query):
             problem = "this is not a query that reads rows, so it cannot show that a restore worked"

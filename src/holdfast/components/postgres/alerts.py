@@ -1,7 +1,8 @@
 """Alerts for a database in danger, based on Patroni's metrics."""
 
 from holdfast.model.alert import Alert, alerts_for_two_sites
-from holdfast.model.spec import Durability, Layer, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Layer, Spec
 
 # If a database server dies while Prometheus restarts, Prometheus returns that server's last samples for five minutes.
 # Multiplying by `up` turns those samples into 0.

@@ -7,7 +7,7 @@ from holdfast.components.postgres.extensions import CRON, PRELOAD, parameters_fo
 from holdfast.components.postgres.parameter_checks import format_value, needs_restart
 from holdfast.components.postgres.spec import PER_HOST_PARAMETERS, SHARED_BUFFERS, PostgresOptions
 from holdfast.model.parts import escape_marks
-from holdfast.model.spec import Durability
+from holdfast.model.promises import Durability
 from holdfast.model.terms import ArchiveTerms
 
 # Three settings of Patroni:

@@ -32,8 +32,9 @@ AND NOT EXISTS (
     WHERE refclassid = candidate.tableoid AND refobjid = candidate.oid AND NOT pg_has_role(other.extowner, 'USAGE'))
 ORDER BY 1
 """
-# Extensions' tables and sequences whose rows appear in dumps, such as spatial_ref_sys. Columns: the name, the filter
-# for the dumped rows, whether the application may write to the relation, and whether it is a table.
+# The tables and sequences that belong to extensions and whose rows appear in dumps, such as spatial_ref_sys. Columns:
+# the name, the filter for the dumped rows, whether the application may write to the relation, and whether it is a
+# table.
 CONFIG_TABLES_QUERY = """
 SELECT format('%I.%I', nspname, relname), row_filter, has_table_privilege(pg_class.oid, 'UPDATE'), relkind = 'r'
 FROM pg_extension, unnest(extconfig, extcondition) AS config (table_oid, row_filter)

@@ -59,7 +59,7 @@ _FORMER_SUFFIX = " before the import"
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
 # Matches the \restrict line at the start of a dump. That line disables psql's meta-commands.
 _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
-# The context that `_confine_to_transaction` adds to the server's errors; it repeats the whole statement.
+# Matches the context that `_confine_to_transaction` adds to the server's errors. It repeats the whole statement.
 _WRAPPER_CONTEXT = re.compile(
     r" (?:QUERY: |(?:CONTEXT: )?(?:SQL statement \"|PL/pgSQL function inline_code_block)).*"
 )
@@ -156,7 +156,7 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
     """Wrap a dump's statement so that it cannot end the transaction, even if a COMMIT is hidden in its text."""
     if statement.rows is not None:
         if b";" in statement.text and not _PLAIN_COPY.fullmatch(statement.text):
-            raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Check the file's origin")
+            raise DumpError(f"line {statement.line} has a COPY that pg_dump would not write. Check the file's origin")
         return Query(statement.text, statement.line, statement.rows)
     # EXECUTE refuses COMMIT and other transaction control. The dollar quotes are tagged with the statement's hash.
     # A statement cannot contain its own hash, so it cannot close the quotes.

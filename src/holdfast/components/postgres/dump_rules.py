@@ -122,7 +122,9 @@ class DumpTranslator:
         if (extension := parse_created_extension(text)[0]) and must_be_listed(extension):
             self.contents.record_change("left out unless listed under the database layer's `extensions`", extension)
         if match := _UNLOGGED.match(text):
-            self.contents.record_change("made logged, as a switchover empties unlogged tables", _decode(match[1]))
+            self.contents.record_change(
+                "changed from UNLOGGED to LOGGED, because a switchover empties unlogged tables", _decode(match[1])
+            )
             return self._translate_statement(Statement(b"CREATE " + text[match.end() :], statement.line))
         if _STATISTICS.match(text) or keywords in _SKIPPED_SILENTLY or _find_entry(keywords, _TRANSACTION_CONTROL):
             return None
@@ -130,7 +132,9 @@ class DumpTranslator:
             self.contents.record_change("left out", _SKIPPED_WITH_NOTE[entry])
             return None
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
-            self.contents.record_change("now owned by the application instead of", _decode(owner[1]).strip('"'))
+            self.contents.record_change(
+                "the application now owns the objects of these roles", _decode(owner[1]).strip('"')
+            )
             return None
         if match := _CREATE_SCHEMA.match(text):
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)

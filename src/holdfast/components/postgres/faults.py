@@ -261,7 +261,7 @@ def _session_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
             name="postgres-slot",
             title="make a replication slot on {hosts} that nobody reads",
             target="leader",
-            promise="the slot does not fill the disk: Patroni drops unknown slots, and the others have a size limit",
+            promise="the slot does not fill the disk: Patroni drops unknown slots, and known ones have a size limit",
             diagnosis="a replication slot on {hosts} keeps WAL that nobody reads",
             injections=on_each_member(contexts_by_host, _make_slot),
             codes=("B9",),

@@ -165,7 +165,7 @@ def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) ->
     return Task(
         member,
         (*own_names(context).program("restore"), "hold", json.dumps(record)),
-        description=f"{member.name} stops" + (", as the last one" if is_former_leader else ""),
+        description=f"{member.name} stops" + (" last" if is_former_leader else ""),
         reason="no client may read or write data that is about to be replaced",
         interruption="the database is unavailable until it is restored" if is_former_leader else "",
         pending=pending,
@@ -178,8 +178,8 @@ def _restore_task(context: Context, record: Mapping[str, Any], members: list[Mem
     return Task(
         context.member,
         (*own_names(context).program("restore"), "restore", json.dumps(record)),
-        description=f"{context.member.name} is restored to the recovery target and becomes the others' leader",
-        reason="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
+        description=f"{context.member.name} is restored to the recovery target and becomes the leader",
+        reason="only changed files are copied, then WAL is replayed; if that fails, the former leader leads again",
         interruption="" if record["alone"] else interruption,
         pending=_pending_until_restored(members, record["before"]),
         timeout_s=DATA_TIMEOUT_S,

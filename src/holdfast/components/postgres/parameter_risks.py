@@ -53,7 +53,7 @@ RISKS = (
     Risk(
         "wal_(sender|receiver)_timeout",
         outside(2000, 60_000),
-        "replication drops working connections, or keeps dead ones",
+        "if too short, replication drops working connections; if too long, it keeps dead ones",
     ),
     Risk("tcp_user_timeout", below(1000), "a short delay in the network drops connections"),
     Risk(
@@ -78,7 +78,7 @@ RISKS = (
     Risk(
         "shared_buffers",
         below(2048),
-        "this value is less than 16MB; a number without a unit counts pages of 8kB",
+        "this value is less than 16MB; a number without a unit means pages of 8kB",
         "write 256MB or more",
     ),
     Risk("work_mem", above(512 * 1024), "each sort of each session may take this much memory", _PER_SESSION_REMEDY),

@@ -10,10 +10,10 @@ from holdfast.model.warnings import Code, CodedWarning, by_code
 
 _MIB = 1024 * 1024
 _LAG_LIMIT_BYTES = 64 * _MIB
-_UNPATCHED_PREFIX = "one of Holdfast's patches does not fit this version of Patroni, so "
+_UNPATCHED_PREFIX = "one of Holdfast's patches is incompatible with this version of Patroni, so "
 _UNLOGGED_MESSAGE = (
-    "unlogged tables are on no replica and in no backup, and a switchover empties them; SELECT relname FROM pg_class "
-    "WHERE relpersistence = 'u' finds them, and ALTER TABLE … SET LOGGED keeps their rows"
+    "unlogged tables are on no replica and in no backup, and a switchover empties them. Find them with "
+    "SELECT relname FROM pg_class WHERE relpersistence = 'u', and protect them with ALTER TABLE … SET LOGGED"
 )
 _CORRUPT_MESSAGE = "its data is corrupt: a page failed its checksum"
 _STARTING_STATES = frozenset(
@@ -103,7 +103,10 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
     awaited_event = (
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
-    remedy = "if the restore was interrupted, holdfast restore resumes it (--to may differ), and --undo cancels it"
+    remedy = (
+        "if the restore was interrupted, resume it with holdfast restore (you may choose a different --to), "
+        "or cancel it with holdfast restore --undo"
+    )
     # The restore waits until this member reports "archived", so that key is set even if archiving has failed.
     # Otherwise damaged data could block the very restore that is meant to repair it.
     facts = {"held": restore["host"]}
@@ -125,9 +128,9 @@ def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: s
         return "go back to the previous version of Patroni, or update Holdfast and apply"
     # "pid" is the session whose transaction blocks the replay of WAL.
     if pid := details.get("pid"):
-        return f"replay resumes when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
+        return f"wait for that transaction, or end it by running select pg_terminate_backend({pid}) on that replica"
     if _role(status) == "replica" and status.get("replication_state") != "streaming":
-        return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' -u 'postgres-upkeep*' says why"
+        return "it should recover or rebuild itself; if not, see journalctl -u 'patroni*' -u 'postgres-upkeep*'"
     return ""
 
 

@@ -16,7 +16,8 @@ from holdfast.model.debian import Debian
 from holdfast.model.finding import Finding
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.parameters import ParameterProblem, Scalar
-from holdfast.model.spec import Durability, Layer, Options, Problem, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Layer, Options, Problem, Spec
 
 # The time from the death of the leader's host to the next leader's first commit, when the failover waits for the
 # lease to expire. It is 22 to 26 s with the timings of defaults.py.
@@ -184,7 +185,7 @@ def _check_extensions(layer: Layer) -> Iterator[Problem]:
         if error := check_extension_name(name, options.version):
             yield Problem(path, error.message, error.hint)
         elif name == CRON and CRON_DATABASE not in options.parameters:
-            hint = f"name that database, as in `parameters: {{{CRON_DATABASE}: app}}`"
+            hint = f"choose the database, as in `parameters: {{{CRON_DATABASE}: app}}`"
             yield Problem(path, f"{CRON} can exist in one database only", hint)
 
 
@@ -195,7 +196,9 @@ def _check_archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for name in PostgresOptions.of(layer).parameters:
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
             path = ("layers", layer.name, "parameters", name)
-            yield Problem(path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or the backup layer")
+            yield Problem(
+                path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or remove the backup layer"
+            )
 
 
 def _check_managed(name: str) -> ParameterProblem | None:

@@ -11,7 +11,8 @@ SYMPTOMS = (
         # Anchored at the start of the line, because clients on other hosts log the same error.
         r"^\[\d+\] (?:\S+ \S+ )?(?:ERROR|FATAL|PANIC):  could not .*: No space left on device",
         "the disk of {host} is full",
-        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply frees space first",
+        "find what grows: du -xh --max-depth=3 / | sort -h | tail; "
+        "to gain time, run holdfast apply, which frees space that Holdfast has set aside",
     ),
     Symptom(
         Rank.PROCESS,
@@ -22,7 +23,7 @@ SYMPTOMS = (
     Symptom(
         Rank.PROCESS,
         # Holdfast's watchdog service (`watcher`) logs this when it kills a hung server.
-        r"has (?:greeted nobody|served none of).*: killing it",
+        r"has (?:answered no new connection|greeted nobody|served none of).*: killing it",
         "PostgreSQL on {host} accepted connections but did not answer, so it was killed",
         "its last log lines show why: holdfast logs --app database --host {host}",
     ),

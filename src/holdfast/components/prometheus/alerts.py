@@ -37,7 +37,7 @@ DIED_RECENTLY = "HostDiedLately"
 # a host whose fact "being patched" is 1 now, and was still 0 at some time in the last ten minutes.
 _PATCH_FACT = 'holdfast_member_fact{fact="being patched"}'
 _BEING_PATCHED = f"(last_over_time({_PATCH_FACT}[10m]) == 1 and min_over_time({_PATCH_FACT}[10m]) == 0)"
-_PATCH_REMEDY = "holdfast host patch; holdfast status names the packages"
+_PATCH_REMEDY = "run holdfast host patch; holdfast status lists the affected packages"
 # Warnings that do not raise the general alert MemberWarning. Each maps to the alert that covers it instead, or to ""
 # if it raises no alert.
 DEDICATED_ALERTS = {

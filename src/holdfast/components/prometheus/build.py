@@ -154,7 +154,7 @@ def data_folders(context: Context) -> tuple[str, ...]:
 def history(_context: Context) -> History:
     """Return the files that are copied when the metrics move to another host: the data blocks and the WAL.
 
-    The new server starts from these files as it would after a crash, and fills `chunks_head` again.
+    `chunks_head` is copied as an empty folder. The new server refills it from the WAL, as it would after a crash.
     """
     # The name of a block's folder is a ULID: 26 characters, of which the first is a digit.
     block_pattern = "[0-9]" + "?" * 25

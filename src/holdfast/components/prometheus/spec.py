@@ -31,16 +31,16 @@ class Mail(Section):
 
 
 class Receiver(Section):
-    """A receiver of alerts. Secret URLs are kept in files beside the cluster file."""
+    """A receiver of alerts; set exactly one of its keys. Secret URLs are kept in files beside the cluster file."""
 
-    mail: Mail | None = Field(default=None, description="By mail.")
+    mail: Mail | None = Field(default=None, description="Send the alerts by mail.")
     slack: str = Field(
         default="",
-        description="Or: file with the URL of an incoming webhook (Slack, Mattermost, Rocket.Chat).",
+        description="File with the URL of an incoming webhook (Slack, Mattermost, Rocket.Chat).",
     )
-    teams: str = Field(default="", description="Or: file with the URL of a Microsoft Teams workflow.")
+    teams: str = Field(default="", description="File with the URL of a Microsoft Teams workflow.")
     webhook: str = Field(
-        default="", description="Or: file with any other URL; it receives JSON in Alertmanager's webhook format."
+        default="", description="File with any other URL, which receives JSON in Alertmanager's webhook format."
     )
 
 
@@ -143,7 +143,9 @@ def _find_unsafe_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Ite
             option_path = f"layers.{layer.name}.{option}"
             if option == "heartbeat" and url["host"] in cluster_addresses:
                 yield Finding(
-                    "this URL is in the cluster, and goes down with it", option_path, "use an external service"
+                    "this URL is in the cluster, so it would fail together with the cluster",
+                    option_path,
+                    "use an external service",
                 )
             elif url["scheme"] == "http" and url["host"] not in loopback:
                 message = "this URL is not encrypted: an eavesdropper can read it, and send forged messages"

@@ -11,7 +11,7 @@ from holdfast.model.contract import BackupTasks, Component, Drills, Membership
 
 component = Component(
     name="restic",
-    purpose="stores backups of files, and of databases that make their own",
+    purpose="stores backups of files, and the backups that databases make with their own tools",
     beside_kind="backup",
     vital=False,
     place=place,

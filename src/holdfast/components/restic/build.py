@@ -90,8 +90,8 @@ def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Declare a member's offers, needs and ports.
 
-    The member needs to know which folders the applications on its host keep, but it does not wait for them to start.
-    Instead, the applications wait until the member has restored their files.
+    The member needs to know the persistent folders of the applications on its host, but it does not wait for those
+    applications to start. Instead, they wait until the member has restored their files.
     """
     host_endpoints = endpoints(spec, layer, host.name)
     return Declaration(
@@ -152,7 +152,7 @@ def _signing_key_parts(context: Context) -> Iterable[Part]:
     yield Directory(f"{FOLDER}/signing", mode=0o700)
     for name in signed_layers(context.spec, context.layer, context.host.name):
         secret = f"backup/signing/{name}"
-        reason = "existing backups are signed with it. It is useless without access to them"
+        reason = "existing backups are signed with it. The key is useless without access to the backups"
         yield Secret(secret, length=48, no_rotation_reason=reason)
         yield File(f"{FOLDER}/signing/{name}", value_mark(secret), mode=0o600, sensitive=True)
 

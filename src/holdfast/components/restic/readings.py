@@ -51,7 +51,9 @@ def _state_upload_problems(report: Mapping[str, Any], storages: Sequence[str]) -
     """
     changed_at, recorded_uploads = report.get("changed", 0), report.get("sent", {})
     is_late = report["now"] - changed_at > status.STATE_LAG_S
-    late_reason = f"it was not sent since it changed at {status.format_utc_minute(changed_at)}" if is_late else ""
+    late_reason = (
+        f"the change made at {status.format_utc_minute(changed_at)} has not been uploaded" if is_late else ""
+    )
     uploads = {storage: recorded_uploads.get(storage, {}) for storage in storages}
     return [
         status.state_upload_problem(storage, upload | {"why": upload.get("why") or late_reason})
@@ -65,10 +67,11 @@ def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iter
         # This is only a warning, so that `apply` does not wait for the first backup, which may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
     for name, started_at in report["note"].get("slow", {}).items():
-        message = (
-            f"the backup of the files of {name} that began at {status.format_utc_minute(started_at)} has not ended"
+        message = f"the file backup of {name} began at {status.format_utc_minute(started_at)} and has not finished"
+        yield (
+            Code.BACKUP_OVERDUE,
+            f"{message}; if the amount of data does not explain the delay, look for sparse files",
         )
-        yield Code.BACKUP_OVERDUE, f"{message}; if the amount of data does not explain that, look for sparse files"
     for name, path in report["note"].get("left_out", {}).items():
         message = f"backups of {name} leave out sparse files that are larger than the whole disk"
         yield Code.BACKUP_INCOMPLETE, f"{message}, such as {path[:200]!a}: delete them"

@@ -1,4 +1,4 @@
-"""rsync: mirrors the shared folder of the active site to the standby site."""
+"""rsync: mirrors the shared folder of the site in charge to the standby site."""
 
 from holdfast.components.rsync.build import build, declare, forget_sites, place
 from holdfast.components.rsync.probes import probes

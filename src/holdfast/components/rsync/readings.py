@@ -1,4 +1,4 @@
-"""Interpret the answer of the probe of the mirror, the service that copies files between the sites."""
+"""Interpret the mirror probe's answer. The mirror is the service that copies files between the sites."""
 
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code
@@ -7,7 +7,7 @@ from holdfast.model.warnings import Code
 def read_mirror(answer: Answer) -> Reading:
     """Return DOWN unless both the rsync server and the mirror run. Otherwise return OK, with any warnings.
 
-    ``answer["lost"]`` names a folder with files that this site had not passed on before a forced failover.
+    ``answer["lost"]`` names a folder with files that had not reached the other site before a forced failover.
     """
     server_state, mirror_state = answer["units"]
     if server_state != "active" or mirror_state != "active":
@@ -18,6 +18,6 @@ def read_mirror(answer: Answer) -> Reading:
         warnings[Code.MIRROR_FAILING] = f"mirroring fails: {answer['failure'].splitlines()[0]}"
     if answer["lost"]:
         advice = "copy back what you need, then delete that folder"
-        message = f"{answer['lost']} has files that the other site lacks or has changed: {advice}"
+        message = f"{answer['lost']} holds files that are missing or different at the other site: {advice}"
         warnings[Code.FILES_OF_LOST_SITE] = message
     return Reading(State.OK, warnings=warnings)

@@ -20,8 +20,8 @@ UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
 PROGRAM, SETTINGS_FILE = f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json"
 COMMAND = (PROGRAM, SETTINGS_FILE)
 AS_SERVICE_USER = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
-# The folders with the term and with the gate. They are deleted when the cluster no longer has two sites. If a second
-# site is added later, terms start at 1 again, and an old, higher term on disk would override the new ones.
+# The folders that hold the term and the gate. They are deleted when the cluster no longer has two sites. Otherwise,
+# if a second site were added later and terms started at 1 again, the old, higher term would override the new ones.
 STATE_DIRS = (f"/var/lib/{NAME}", f"/run/{NAME}")
 # The command that opens the gate. The service then leaves it open, unless the other site is in charge. The command
 # does nothing on a host that is still being set up, where the gate's folder and the service's user may be missing.

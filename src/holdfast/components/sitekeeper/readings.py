@@ -29,7 +29,7 @@ def read_site(
     now, view = answer["now"], records.load(SiteView, answer["view"])
     if now - view.at > site_state.FRESH_S:
         return Reading(
-            State.DOWN, reason=f"has not updated its view for {now - view.at:.0f} s: it would miss a switch"
+            State.DOWN, reason=f"has not updated its status for {now - view.at:.0f} s: it would miss a site switch"
         )
     is_active_site = view.term.site == site
     standby_layers = remote_layers if is_active_site else local_layers

@@ -224,7 +224,7 @@ def _database_parts(app_context: Context, names: StagingNames) -> Iterator[Part]
         secret = binding.offer.terms.secret(binding.need.account)
         yield Package("openssl")
         yield Secret(
-            secret, no_rotation_reason="it opens only the staging copy, and is deleted by holdfast staging remove"
+            secret, no_rotation_reason="it is valid only for the staging copy; holdfast staging remove deletes it"
         )
         yield File(
             names.config_path("database-password"), value_mark(secret), group=names.user, mode=0o640, sensitive=True

@@ -29,7 +29,7 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     ``dump`` is the command that prints the database dump, or () if there is no database.
     """
     description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
-    reason = "the files of production are only read"
+    reason = "production's files are read but not changed"
     if dump:
         reason = f"the database comes from the backups; {reason}"
     argv = StagingNames(context.layer).tool_command("fill", *dump)

@@ -17,7 +17,7 @@ from holdfast.model.probes import Answer, Call
 # The server runs one command at a time, so a slow command delays all clients. A command is reported if its slow calls
 # within the last SLOW_WINDOW_S add up to NOTABLE_S. From SATURATED_S on, the server counts as saturated.
 SLOW_WINDOW_S, NOTABLE_S, SATURATED_S = 30.0, 0.5, 5.0
-# The used fraction of the memory limit or of the connection limit at which that limit counts as reached.
+# The memory limit or the connection limit counts as reached when this fraction of it is in use.
 NEARLY_FULL = 0.95
 # The errors with which a server refuses commands, and their causes. READONLY is left out because it is normal:
 # HAProxy finds the primary by trying to write to every server.
@@ -26,7 +26,7 @@ _REFUSALS = {
     "MISCONF": "it cannot write to its disk",
     "NOREPLICAS": "no replica follows it",
     "WRONGPASS": "a password is wrong",
-    "NOPERM": "the user may not run them",
+    "NOPERM": "the user lacks permission to run them",
 }
 
 
@@ -90,7 +90,7 @@ def _find_refusals(
         evidence = (f"{memory} in use; eviction: {info['maxmemory_policy']}",) if error == "OOM" else ()
         yield Suspect(Strength.DECISIVE, f"{name} refuses commands, because {_REFUSALS[error]}", evidence)
     if info.get("paused_actions", "none") != "none":
-        summary = f"{name} is paused ({info['paused_actions']}) for {info['paused_timeout_milliseconds']} ms more"
+        summary = f"{name} is paused ({info['paused_actions']}) for another {info['paused_timeout_milliseconds']} ms"
         yield Suspect(Strength.DECISIVE, summary)
 
 

@@ -52,13 +52,14 @@ def read_accepts_writes(answer: str) -> WatchSample | None:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Return a message if several primaries accept writes at once. All but one of them will lose those writes."""
+    """Return a message if several primaries accept writes concurrently. All but one will lose those writes."""
     writable_hosts = [
         member.host
         for member, reading in sorted(readings.items())
         if reading.role == PRIMARY and reading.facts.get("accepts_writes") == "yes"
     ]
-    return (f"the caches of {' and '.join(writable_hosts)} accept writes at once",) if len(writable_hosts) > 1 else ()
+    host_names = " and ".join(writable_hosts)
+    return (f"the caches on {host_names} accept writes at the same time",) if len(writable_hosts) > 1 else ()
 
 
 def irreplaceable_reason(other_readings: Mapping[Member, Reading]) -> str:

@@ -40,7 +40,7 @@ def _read_primary(info: dict[str, str]) -> Reading:
     facts = {"replicas": info.get("connected_slaves", "0"), "offset": info.get("master_repl_offset", "")}
     facts["accepts_writes"] = "no" if good_replicas == "0" else "yes"
     if good_replicas == "0":
-        return Reading(State.DEGRADED, PRIMARY, "no replica follows: it refuses writes until one does", facts)
+        return Reading(State.DEGRADED, PRIMARY, "no replica follows this primary, so it refuses writes", facts)
     warnings = by_code(
         [(Code.CACHE_EVICTED_QUEUE, _eviction_warning(info)), (Code.CACHE_NEARLY_FULL, _nearly_full_warning(info))]
     )

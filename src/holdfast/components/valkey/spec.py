@@ -111,7 +111,7 @@ def min_replicas(layer: Layer) -> int:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return the findings about evicted jobs, and about the loss of a host or zone."""
+    """Return the findings about queued jobs that may be evicted, and about the loss of a host or zone."""
     return (*_eviction_findings(spec, layer), *_redundancy_findings(spec, layer))
 
 
@@ -133,12 +133,12 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
         description = "one host keeps the cache: if that host fails, the cache is gone"
         yield Finding(description, data_hosts[0], "add a second and a third host")
     elif len(sentinels) < SENTINEL_COUNT:
-        description = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
+        description = "there are only two sentinels: if one fails, the other has no majority to fail over"
         yield Finding(description, ", ".join(sentinels), "add a third host to the cluster")
     elif majority_zone := spec.majority_zone(sentinels):
         zone, zone_hosts = majority_zone
         host_list = ", ".join(zone_hosts)
-        description = "losing it leaves no majority of sentinels, and the cache does not fail over"
+        description = "if that zone fails, the sentinels have no majority, and the cache does not fail over"
         yield Finding(f"{host_list} share zone {zone}: {description}", host_list, "spread the cache over three zones")
     if len(data_hosts) == 2:
         description = (

@@ -16,6 +16,6 @@ def read_metrics(answer: Answer) -> Reading:
         metrics[name] = metrics.get(name, 0.0) + float(number)
     facts = {"lines": f"{metrics['vl_storage_rows']:.0f}", "bytes": f"{metrics['vl_data_size_bytes']:.0f}"}
     if metrics["vl_storage_is_read_only"]:
-        reason = "accepts no more lines: its disk is nearly full; new lines wait on the hosts that wrote them"
-        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy="free space on its disk")
+        reason = "accepts no more log lines: its disk is nearly full; new lines wait on the hosts that wrote them"
+        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy="free up space on its disk")
     return Reading(State.OK, facts=facts)

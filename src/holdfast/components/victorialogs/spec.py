@@ -24,8 +24,8 @@ class LogsOptions(Options):
     keep: Days = Field(default="30d", description="Retention: how long lines are kept.")
     archive: Days = Field(
         default="90d",
-        description="How long the archive is kept. It has one compressed file for each hour, which the backups save. "
-        "There is no archive without a `backup` layer.",
+        description="How long the log archive is kept. The archive has one compressed file for each hour, and is "
+        "included in the backups. There is no archive without a `backup` layer.",
     )
     room: DiskQuota = Field(
         default="10gb",

@@ -12,7 +12,8 @@ from holdfast.host import records
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import NODE, code_digest_file
-from holdfast.model.spec import Durability, Host, Layer, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import FailoverTerms
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms

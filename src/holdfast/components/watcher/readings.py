@@ -37,7 +37,7 @@ def _describe_problem(status: dict[str, Any], now: float) -> str:
         return _describe_fence(fence, str(status["why"]))
     if status.get("self_fenced_s"):
         description = "reaches neither a majority of the hosts nor the dcs, so clients of its database must wait"
-        return f"{description} (for {status['self_fenced_s']:.0f} s)"
+        return f"{description} ({status['self_fenced_s']:.0f} s so far)"
     if hang := status.get("hang"):
         return f"since {hang['since']}: {hang['why']}"
     if status.get("dcs_silent_s", 0) > DCS_SILENT_S:

@@ -33,7 +33,8 @@ from holdfast.design.planning.size import (
     size_servers,
 )
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, format_rough_duration
-from holdfast.model.spec import Durability, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Spec
 from holdfast.model.storage import repositories
 
 # A server stops about once a year. In addition, its hardware fails with a probability of 8 % a year (Vishwanath and
@@ -283,7 +284,10 @@ def _missed_goals(alternative: Alternative, answers: Answers, prices: Prices) ->
         yield "downtime", f"it would be down for about {downtime} {period}, and your limit is {limit}"
     worst_first = [None, *Loss]
     if answers.has_data and worst_first.index(alternative.data_loss) < worst_first.index(answers.loss):
-        yield "loss", f"a dead server may lose {'the latest changes' if alternative.data_loss else 'all data'}"
+        yield (
+            "loss",
+            f"if a server dies, you may lose {'the latest changes' if alternative.data_loss else 'all data'}",
+        )
     if answers.second_place is SecondPlace.STANDBY and not any("standby" in size.role for size in alternative.sizes):
         yield "second_place", "it has no second site that can take over"
     if answers.hosting is Hosting.OWN and not alternative.by_holdfast:

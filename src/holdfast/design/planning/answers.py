@@ -34,7 +34,7 @@ class Business(Choice):
     ASSOCIATION = "association", "a site for members: club, charity"
     SERVICE = "service", "people log in and work, learn or play: web application, SaaS, API, e-learning, school, tool"
     RECORDS = "records", "staff work all day with confidential data: clinic, hospital, law firm, notary"
-    OTHER = "other", "none of these; planned with 20 requests a visit"
+    OTHER = "other", "none of these; the plan assumes 20 requests per visit"
 
 
 class Extra(Choice):
@@ -45,7 +45,7 @@ class Extra(Choice):
     MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form, mailing, newsletter"
     CRON = "cron", ": scheduled jobs, scheduler, nightly"
     STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
-    WEBSOCKETS = "WebSockets", "they pass the edge without any setup: WebSocket, server-sent events"
+    WEBSOCKETS = "WebSockets", "these work without any setup: WebSocket, server-sent events"
     CDN = "CDN", "in front of the site: Cloudflare, Fastly, CloudFront, Akamai"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"
     NONE = "none", ": no, nothing"
@@ -58,7 +58,7 @@ class Loss(Choice):
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
     SECONDS = "seconds", "the very last changes"
     NONE = "none", ": nothing, zero, no loss, no data loss, can't lose, cannot lose, must not lose"
-    NEVER = "never", "like none, and writes stop while there is no second copy"
+    NEVER = "never", "the same as 'none', but writes stop whenever no second server can store them"
 
 
 class Staff(Choice):
@@ -71,9 +71,9 @@ class Staff(Choice):
     )
     DEVELOPER = (
         "developer",
-        "somebody who knows Linux, beside other daily work: me, I do, myself, us, dev, engineer, CTO, team",
+        "somebody who knows Linux, but has other daily work: me, I do, myself, us, dev, engineer, CTO, team",
     )
-    ADMINISTRATOR = "administrator", f"somebody whose daily job it is: admin, sysadmin, DevOps, {_IT_STAFF}"
+    ADMINISTRATOR = "administrator", f"somebody whose job is to run servers: admin, sysadmin, DevOps, {_IT_STAFF}"
     TEAM = "on call", "several people, day and night: team on call, 24/7"
 
 
@@ -107,7 +107,10 @@ class Storage(Choice):
 class Origin(Choice):
     """Where the site runs today, which determines how its data is migrated."""
 
-    SERVER = "server", "you are root there over SSH, so the data moves live: SSH, root, VPS, own server"
+    SERVER = (
+        "server",
+        "you have root access over SSH, so the site can stay online while it moves: SSH, root, VPS, own server",
+    )
     HOSTED = "hosted", "you can only get a dump: shared hosting, managed hosting, web space, dump"
     NEW = "new", "there is nothing to move: none, nowhere, nothing"
 
@@ -116,7 +119,7 @@ class SecondPlace(Choice):
     """What the user wants at a second location, in case the first is destroyed."""
 
     BACKUPS = "backups", ": backup, off-site backups"
-    STANDBY = "standby", "also servers that can take over: second site"
+    STANDBY = "standby", "backups, and servers that can take over: second site"
     NONE = "none", ": no, nothing"
 
 

@@ -17,7 +17,8 @@ from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
 from holdfast.design.planning.units import DAY_S, slugify
 from holdfast.design.tunnel import is_public
 from holdfast.model.errors import UsageError
-from holdfast.model.spec import Durability, Spec
+from holdfast.model.promises import Durability
+from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
 # The number of servers needed to tolerate one failure and two failures, respectively.
@@ -85,13 +86,13 @@ class Servers:
         """
         hosting, has_several_hosts = answers.hosting, len(self.hosts) > 1
         if answers.servers not in (0, len(self.hosts)):
-            raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {answers.servers}")
+            raise UsageError(f"you named {len(self.hosts)} servers, but your answers specify {answers.servers}")
         if bool(self.standby) != (answers.second_place is SecondPlace.STANDBY):
             raise UsageError("a second site needs both the answer second_place=standby and --standby ADDRESS")
         if has_several_hosts and not self.vip and (hosting is Hosting.OWN or hosting.provider):
             raise UsageError("give a floating address with --vip, or add -a hosting=rented to use a load balancer")
         if self.vip and not (hosting is Hosting.OWN or hosting.provider):
-            raise UsageError("--vip needs -a hosting=own, Hetzner or DigitalOcean (docs/how-to/announce.md)")
+            raise UsageError("--vip needs -a hosting= set to own, Hetzner or DigitalOcean (docs/how-to/announce.md)")
         if has_several_hosts and self.tunnelled and not self.vip and hosting is not Hosting.VPS:
             raise UsageError("give the servers' private addresses, or add -a hosting=VPS if they have none")
 
@@ -178,7 +179,7 @@ def _resolve_layer_clashes(text: str) -> str:
         clashing_lines = {lines[problem.line - 1] for problem in error.problems if "the same" in problem.message}
         if layer_line := max((line for line in clashing_lines if line.endswith(":")), default=""):
             # Append "b" to the layer's name, which changes its hash.
-            renamed_line = f"{layer_line.removesuffix(':')}b:\n    # The b avoids a clash of port numbers."
+            renamed_line = f"{layer_line.removesuffix(':')}b:\n    # The suffix b avoids a clash of port numbers."
             return _resolve_layer_clashes(text.replace(f"\n{layer_line}\n", f"\n{renamed_line}\n"))
     return text
 

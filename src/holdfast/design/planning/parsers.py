@@ -38,7 +38,7 @@ class TrafficUnit(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """The traffic of one day, as ``count`` units per ``period_s``.
+    """A traffic rate: ``count`` units per ``period_s``.
 
     If the period is shorter than a day, the rate is taken to be that of the day's busiest time.
     """
@@ -171,7 +171,7 @@ def parse_traffic(text: str) -> Traffic:
             period_s = 1.0 if unit is TrafficUnit.ONLINE else period_s
             if period_s < 1:
                 raise FieldError(
-                    f"{quote_input(text)} needs a period",
+                    f"{quote_input(text)} needs a time period",
                     f"write {quantity_text} a day, or {quantity_text} in 10 minutes",
                 )
             return Traffic(_check_range(parse_number(match[1], is_count=True), 0.1, 1e12), unit, period_s)

@@ -31,7 +31,7 @@ class Question:
 
 
 _TRUST_MENU = {
-    "yes": "all owners accept that: same owner, all ours",
+    "yes": "all owners accept the risk: same owner, all ours",
     "no": "they must be isolated: different clients",
 }
 _TRAFFIC_EXAMPLES = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 users at once"
@@ -41,27 +41,30 @@ QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
     "database": Question("Which database, not counting caches? Name one, or one per application.", menu=DATABASES),
     "trust": Question(
-        "May applications share MySQL, though a hacked one can reach all its data?", "yes", menu=_TRUST_MENU
+        "May applications share MySQL? If one is hacked, all their data is exposed.", "yes", menu=_TRUST_MENU
     ),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),
     "existing": Question(
-        "How many machines do you already have, of what size?", "none", _MACHINE_EXAMPLES, parsers.parse_server_count
+        "How many machines do you already have, and what size?", "none", _MACHINE_EXAMPLES, parsers.parse_server_count
     ),
     "budget": Question(
-        "What is your monthly budget, without wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
+        "What is your monthly budget, excluding wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
     ),
     "business": Question("What are the applications mainly used for?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
     "traffic": Question(
-        "How much traffic is usual, in total?", "1,000 visits a day", _TRAFFIC_EXAMPLES, parsers.parse_traffic
+        "How much traffic do you usually get, in total?",
+        "1,000 visits a day",
+        _TRAFFIC_EXAMPLES,
+        parsers.parse_traffic,
     ),
     "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK_EXAMPLES, parsers.parse_peak),
     "growth": Question(
         "How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.parse_growth
     ),
     "horizon": Question(
-        "For how long must the servers be large enough?", "", "6 months; 2 years", parsers.parse_horizon_s, "_s"
+        "How far ahead should the servers be sized?", "", "6 months; 2 years", parsers.parse_horizon_s, "_s"
     ),
     "data": Question(
         "How large are the databases, without uploads?", "2 GB", "500 MB; 1 TB", parsers.parse_data_gb, "_gb"
@@ -76,7 +79,7 @@ QUESTIONS = {
         "How many servers do you want at the main site?", "any", "1; 3; 5", parsers.parse_server_count
     ),
     "outage": Question(
-        "When a server dies, how long may you be down?", "", "30 s; 1 day", units.parse_duration_s, "_s"
+        "When a server dies, how long an outage is acceptable?", "", "30 s; 1 day", units.parse_duration_s, "_s"
     ),
     "downtime": Question(
         "How much downtime a year is acceptable?", "no goal", "8 h; 99.9 %", parsers.parse_downtime_s, "_s"
@@ -89,7 +92,7 @@ QUESTIONS = {
     ),
     "page_ms": Question("How much processor time does one request take?", "", "30 ms", parsers.parse_page_ms),
     "name": Question("What is the cluster called?", "the folder's name"),
-    "notes": Question("Does anything else matter? The plan will list it as not used.", "no"),
+    "notes": Question("Any other notes? They are listed in the plan, but do not affect it.", "no"),
 }
 MULTIPLE_CHOICE_KEYS = ("software", "database", "extras")
 # The interactive interview skips these questions. They can still be answered in the answers file.

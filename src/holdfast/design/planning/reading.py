@@ -82,7 +82,7 @@ def _parse_answer(key: str, text: str) -> tuple[Any, list[str]]:
         value, rest = parse_quantity(question.read, normalized)
         return value, [rest, *remarks]
     if not question.menu:
-        # The plan never uses the notes, so they are listed as unused.
+        # The answer to "notes" does not affect the plan, so it is listed as unused.
         has_notes = key == "notes" and normalized not in ("no", "none", "nothing")
         return text, ([text] if has_notes else [])
     if key == "software" and not re.search("[0-9]", normalized) and not find_choices(normalized, question.menu)[0]:
@@ -202,11 +202,11 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         if kind.has_fixed_needs and len(databases) > len(configurable_apps) and kind.database in databases:
             databases.remove(kind.database)
     if databases and not configurable_apps:
-        raise FieldError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
+        raise FieldError(f"{app_picks[0].name} can only be planned with the database {app_picks[0].choice.database}")
     if len(set(databases)) > 1 and len(databases) != len(configurable_apps):
         raise FieldError(
             "each application needs exactly one database",
-            f"name one for all, or one for each of {', '.join(configurable_apps)}",
+            f"name one database for all applications, or one for each of {', '.join(configurable_apps)}",
         )
     database_cycle = cycle(databases)
     for kind, name, count, _ in app_picks:
@@ -338,7 +338,7 @@ def _as_written(node: yamltext.Node) -> str:
 def format_answers_file(answers: Answers) -> str:
     """Return the text of the answers file: each answer in its original wording, below its question."""
     lines = [
-        "# Your answers to `holdfast init`. Change them and run it again. `holdfast show design` reads them, too."
+        "# Your answers to `holdfast init`. After a change, run init again. `holdfast show design` reads them, too."
     ]
     for key, question in QUESTIONS.items():
         possible_answers = ", ".join(map(str, question.menu)) or question.examples or "any text"

@@ -174,6 +174,7 @@ def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: b
     # share: with 2 Drupal and 10 WordPress sites, each Drupal site might hold half of all data.
     smallest_app_count = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share = 1 / smallest_app_count if Extra.STAGING in answers.extras else 0.0
+    # The log archive may take as much space as the logs themselves. It is ignored if they have the minimum size.
     logs_copies = 2 if load.logs_gb > MIN_LOGS_GB else 1
     gb_by_duty = {
         # A restore test needs a second copy of the data.

@@ -33,11 +33,11 @@ DATABASES = {
     DEFAULT_DATABASE: "also: Postgres, PostGIS, pgvector, TimescaleDB, pg_cron",
     MYSQL: "also: MariaDB, Percona",
     NO_DATABASE: ": no, no database",
-    EXTERNAL: "somebody else runs it, and will continue to: RDS, Supabase, Neon, PlanetScale",
+    EXTERNAL: "somebody else runs it, now and in future: RDS, Supabase, Neon, PlanetScale",
     SQLITE: "",
     Database("SQL Server", alternative_protection="log shipping or an Always On availability group"): "also: MSSQL",
     Database("Oracle", alternative_protection="Oracle Data Guard"): "",
-    Database("MongoDB", alternative_protection="a replica set, or rent it as a managed service"): "",
+    Database("MongoDB", alternative_protection="a replica set or a managed service"): "",
     Database(
         "another database", alternative_protection="its vendor's replication"
     ): ": other, Access, Db2, Firebird, Cassandra",
@@ -96,7 +96,7 @@ SOFTWARE = {
     Software("Java", page_ms=30, worker_gb=1.0): ": Spring Boot, Tomcat, Kotlin",
     Software(
         "binary", page_ms=20
-    ): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
+    ): "compiled for Linux, including newer C#: Go, Rust, Elixir, .NET Core, ASP.NET Core",
     CONTAINER: "one image that serves HTTP: Docker",
     Software(
         "static", page_ms=2, sample="static", database=NO_DATABASE, worker_gb=0.1
@@ -105,12 +105,12 @@ SOFTWARE = {
     Software(
         "Windows",
         unsupported_reason="your application needs Windows, and Holdfast runs on Debian only",
-        advice="Ask its vendor for a hosted version. If it stays with you, keep daily off-site backups of the whole "
-        "server, and test a restore. If a day's outage is too long, replicate it as a virtual machine.",
+        advice="Ask its vendor for a hosted version. If you run it yourself, keep daily off-site backups of the "
+        "whole server, and test a restore. If a day's outage is too long, replicate it as a virtual machine.",
     ): "needs Windows, as older C# does: IIS, .NET Framework, ASP.NET Framework",
     Software(
         "not HTTP",
-        unsupported_reason="it balances and fails over web applications only, and yours does not speak HTTP",
+        unsupported_reason="it runs only web applications, and yours does not speak HTTP",
         advice="Rent it from a provider that specialises in it, or run it on one server with off-site backups.",
     ): ": game server, Minecraft, mail server, file server, telephony, MQTT",
     Software(
@@ -122,7 +122,7 @@ SOFTWARE = {
         "appliance",
         unsupported_reason="your software ({}) runs as a single instance, or brings its own database and services",
         advice="Use its vendor's hosted version, or install it as documented, on one server with off-site backups.",
-    ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins, Discourse, Gitea, Forgejo",
+    ): "single instance only, or installs its own services: GitLab, Ghost, Jenkins, Discourse, Gitea, Forgejo",
 }
 
 

@@ -29,7 +29,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     if answers.fits_web_host:
         hosting_advice = "Use shared hosting for a small site, or managed hosting for a shop or a busy site."
     if answers.shares_mysql and answers.trust == "no":
-        advice = "Plan with `-a trust=yes`, and then give each application its own database layer in the file."
+        advice = "Answer `-a trust=yes`, then give each application its own database layer in the cluster file."
         yield Refusal("trust", "it cannot isolate applications that share MySQL from each other", advice)
     if answers.staff is Staff.NOBODY:
         reason = "somebody must read alerts and replace dead servers, and you have nobody"
@@ -73,14 +73,16 @@ def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
     has_stated_uploads = "uploads" in answers.texts and answers.uploads_gb > 0
     if has_stated_uploads and answers.uploads_share_on_disk and not spec.of_kind("files"):
         reason = "the cluster file has no shared folder, so each upload would be on one server only"
-        yield Refusal("uploads", reason, "Add `uploads: {kind: files}`, and list the folder under `files`.")
+        yield Refusal("uploads", reason, "Add `uploads: {kind: files}`, and list the folder in the app's `files`.")
 
 
 def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
     """Yield a refusal for each goal that the best cluster misses, or one refusal if no server is large enough."""
     if not proposal.cluster:
         max_cpus = max(server.processors for server in proposal.prices.servers)
-        reason = f"a server would need more than the price table offers ({max_cpus} processors, {MAX_DISK_GB:,} GB)"
+        reason = (
+            f"the load needs a larger server than the price table has ({max_cpus} processors, {MAX_DISK_GB:,} GB)"
+        )
         advice = "If the estimate of the load is right, you need a specialist to design for this scale."
         yield Refusal("traffic", reason, " ".join((advice, *_suggest_changes("traffic", proposal))))
         return
@@ -95,13 +97,13 @@ def _suggest_changes(key: str, proposal: Proposal) -> Iterator[str]:
     if answers.servers:
         yield "Or let Holdfast choose the number of servers (`-a servers=any`)."
     if key == "downtime" and answers.origin is Origin.HOSTED:
-        yield "Or get root access to the old server, and move live (`-a origin=server`)."
+        yield "Or get root access to the old server, and import the site while it runs (`-a origin=server`)."
     if key == "downtime" and answers.second_place is not SecondPlace.STANDBY:
         yield "Or add a standby site (`-a second_place=standby`)."
     if key in ("budget", "traffic") and proposal.load.uploads_gb > LARGE_UPLOADS_GB:
         yield "Or keep uploads in object storage (`-a storage=S3`)."
     if key in ("budget", "traffic") and answers.growth >= 2 and "horizon" not in answers.texts:
-        yield "Or buy for the next 3 months only (`-a horizon=3months`)."
+        yield "Or size the servers for the next 3 months only (`-a horizon=3months`)."
     if key == "budget" and answers.hosting in (Hosting.HYPERSCALER, Hosting.DIGITALOCEAN):
         yield "Or rent from a cheaper provider (`-a hosting=rented`)."
     if key == "budget" and proposal.load.logs_gb > LARGE_LOGS_GB and answers.logs_s > 3 * MONTH_S:

@@ -23,7 +23,7 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     such losses were tolerated, a split brain would never be detected.
     """
     if history.final_keys is None:
-        return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)
+        return (unknown_result(RULE, "The keys of the cache could not be read at the end of the drill."),)
     acked_writes = [write for write in history.writes if write.outcome is Outcome.OK]
     if not acked_writes:
         return (unknown_result(RULE, "No write to the cache was acknowledged."),)
@@ -64,7 +64,7 @@ def _describe_loss_window(lost_writes: Sequence[Request], history: CacheHistory)
     after_start_s = [-age for age in ages_s if age < 0]
     parts = [
         f"the oldest {max(before_start_s):.3f} s before a failure" if before_start_s else "",
-        f"the latest {max(after_start_s):.3f} s after one had begun" if after_start_s else "",
+        f"the latest {max(after_start_s):.3f} s after a failure began" if after_start_s else "",
         f"{ages_s.count(math.inf)} without any failure" if math.inf in ages_s else "",
     ]
     return "".join(f", {part}" for part in parts if part)

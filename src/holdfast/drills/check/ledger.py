@@ -88,7 +88,7 @@ def _check_resurrected(index: LedgerIndex) -> CheckResult:
         "resurrected",
         index.key_names(index.refused_bits & union(keys.bits for keys in index.read_results)),
         f"None of {total} refused writes had an effect.",
-        f"{{count}} of {total} writes that were certainly refused were read nevertheless.",
+        f"{{count}} of {total} refused writes appeared in a read.",
     )
 
 
@@ -127,7 +127,7 @@ def _check_members_agree(history: LedgerHistory) -> CheckResult:
     members = sorted(history.final_keys)
     if len(members) < 2:
         return unknown_result(
-            "members differ", f"{len(members)} members could be read in the end: nothing to compare."
+            "members differ", f"The final read reached only {len(members)} members: nothing to compare."
         )
     first, *others = members
     first_keys = Counter(history.final_keys[first])

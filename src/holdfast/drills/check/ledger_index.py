@@ -167,7 +167,9 @@ def _outcome_bitset(writes: Sequence[Request], outcome: Outcome) -> int:
 def _validate_history(history: LedgerHistory) -> None:
     duplicate_keys = [key for key, count in Counter(write.key for write in history.writes).items() if count > 1]
     if duplicate_keys:
-        raise ValueError(f"key {duplicate_keys[0]} is written by two operations: a retry belongs to the same write")
+        raise ValueError(
+            f"key {duplicate_keys[0]} is written by two operations: record a write and its retries as one"
+        )
     require_ordered_times((*history.writes, *history.reads))
     invalid_endpoints = sorted({read.endpoint for read in history.reads} - {PRIMARY, REPLICA})
     if invalid_endpoints:

@@ -38,7 +38,7 @@ def check_stale(index: LedgerIndex) -> CheckResult:
     nothing limits how far a replica may lag.
     """
     if not (total := len(index.primary_reads)):
-        return unknown_result("stale", "No read at the primary endpoint.")
+        return unknown_result("stale", "There were no reads at the primary endpoint.")
     requirements = sorted(
         Requirement(known_s, bits=1, shift=position) for position, known_s in enumerate(index.known_since_s)
     )
@@ -47,7 +47,7 @@ def check_stale(index: LedgerIndex) -> CheckResult:
         "stale",
         _find_incomplete_reads(index, timed_reads, requirements),
         f"Each of {total} reads at the primary endpoint contained all required keys.",
-        f"{{count}} of {total} reads at the primary endpoint lacked keys that were known before.",
+        f"{{count}} of {total} reads at the primary endpoint lacked keys already acknowledged or read.",
     )
 
 
@@ -171,8 +171,8 @@ def _find_old_timeline_writes(acked_writes: Sequence[tuple[Request, int]]) -> It
         if timeline < newest_timeline:
             on_host = f" on {write.host}" if write.host else ""
             yield (
-                f"{write.key} was begun at {format_time(write.started_s)} and acknowledged{on_host} "
-                f"on timeline {timeline}; timeline {newest_timeline} had acknowledged before"
+                f"{write.key} began at {format_time(write.started_s)} and was acknowledged{on_host} "
+                f"on timeline {timeline}; timeline {newest_timeline} had already acknowledged a write"
             )
 
 
@@ -195,7 +195,7 @@ def check_session(index: LedgerIndex) -> CheckResult:
         checked_count += sum(started_s > requirements[0].from_s for started_s, _ in timed_reads)
         violations += _find_incomplete_reads(index, timed_reads, requirements)
     if not checked_count:
-        reason = "No session read at the primary endpoint after a write or a read of its own."
+        reason = "No read at the primary endpoint followed another operation of the same session."
         return unknown_result("session", reason)
     return make_result(
         "session",

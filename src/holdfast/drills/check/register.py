@@ -22,8 +22,8 @@ MAX_SEARCH_OPERATIONS = 5_000
 class Register:
     """The history of one register.
 
-    - ``initial_state``, ``final_state``: its (value, version) at the start and in the end. ``final_state`` is None
-      if the register could not be read in the end.
+    - ``initial_state``, ``final_state``: its (value, version) at the start and at the end. ``final_state`` is None
+      if the register could not be read at the end.
     - ``acked_writes``, ``indeterminate_writes``: the writes that succeeded, and those of unknown outcome.
     - ``is_missing``: whether the final read succeeded but did not contain this register.
     """
@@ -61,7 +61,7 @@ class VersionEvent:
     @property
     def description(self) -> str:
         """A description of the event for messages."""
-        verb = "made" if self.is_write else "read"
+        verb = "created" if self.is_write else "read"
         return f"version {self.version} {verb} by {self.session} at {format_time(self.started_s)}"
 
 
@@ -278,7 +278,7 @@ RULES = (
         find_violations=_find_final_conflicts,
         kept_text="{total} registers ended in the state that was acknowledged.",
         broken_text="{count} contradictions between the final state of {total} registers and their acknowledgements.",
-        unknown_text="No register could be read in the end.",
+        unknown_text="No register could be read at the end.",
     ),
 )
 
@@ -300,7 +300,7 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
             last_value, last_version = result.register
             ending = f"ending at version {last_version} ({last_value})"
             violations.append(
-                f"{register.key}: no order explains more than {result.ordered_calls} operations, {ending}"
+                f"{register.key}: the longest valid order has only {result.ordered_calls} operations, {ending}"
             )
     if unchecked_keys and not violations:
         scope = f"{abbreviate(unchecked_keys)} (of {len(registers)} registers)"
@@ -308,6 +308,6 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
     return make_result(
         name,
         violations,
-        f"For each of {len(registers)} registers, one order explains all its operations ({total} in total).",
-        f"{{count}} of {len(registers)} registers have operations that no order explains ({total} operations).",
+        f"For each of {len(registers)} registers, there is a valid sequential order ({total} operations).",
+        f"{{count}} of {len(registers)} registers have no valid sequential order ({total} operations).",
     )

@@ -48,7 +48,7 @@ class CacheLoad(SessionLoad[CacheSession]):
 
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
-        """The keys read back in the end."""
+        """The keys that `read_back` found in the cache at the end of the drill."""
         return {WRITE: self._final_keys}
 
     def history(self, bound_s: float, failures_s: tuple[tuple[float, float], ...] = ()) -> CacheHistory:

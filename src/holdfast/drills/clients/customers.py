@@ -118,7 +118,7 @@ class CustomerLoad(Load):
 
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
-        """The keys of the orders read back in the end."""
+        """The keys of the orders that were read back at the end of the drill."""
         if not self.is_shop:
             return {}
         return {WRITE: None if self.orders is None else frozenset(self._own_keys(self.orders))}

@@ -30,7 +30,7 @@ async def _read_keys(session: SqlSession, statement: LiteralString) -> tuple[tup
 class Ledger(SqlLoad):
     """The clients of the ledger. They insert keys at the leader, and read all keys at the leader and at replicas.
 
-    In addition, one long-lived session on each host only reads at the leader, like a session in a connection pool.
+    In addition, each host keeps one long-lived, read-only session to the leader, as a connection pool would.
     Unless that session is terminated after a failover, the former leader keeps serving it.
     """
 

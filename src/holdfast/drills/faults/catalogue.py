@@ -17,9 +17,9 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Fault
 
 # The reasons why no drill simulates a disaster; see `_UNSUPPORTED`.
-NEEDS_BACKUPS = "the file has no backup layer with repositories on hosts"
+NEEDS_BACKUPS = "the cluster file has no backup layer that stores backups on the cluster's own hosts"
 NEEDS_RESTORE = "a restore discards writes, which a drill would count as lost: try holdfast restore on a lab"
-NEEDS_LOGS = "no drill simulates it; with a logs layer, use holdfast lab power off on both log servers"
+NEEDS_LOGS = "no drill simulates it; if there is a logs layer, run `holdfast lab power off` for both log servers"
 _NO_IO_ERRORS = "I/O errors cannot be injected into a running server: the servers have no strace and no device mapper"
 _NO_CLOCK = "the machines share one clock, and a server's clock cannot be set back safely"
 
@@ -27,7 +27,7 @@ _NO_CLOCK = "the machines share one clock, and a server's clock cannot be set ba
 def faults_of(design: Design) -> tuple[Fault, ...]:
     """Return every fault of a design, sorted by name. Raises ValueError when two have the same name."""
     engine_faults = (
-        _adapt_to_layer(fault, component.name, name, design)
+        _adapt_to_layer(fault, design, engine_name=component.name, instance_name=name)
         for name, component in design.components.items()
         for fault in component.drills.faults(tuple(design.contexts[member] for member in design.members_of(name)))
     )
@@ -38,19 +38,19 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
     return faults
 
 
-def _adapt_to_layer(fault: Fault, engine: str, component: str, design: Design) -> Fault:
+def _adapt_to_layer(fault: Fault, design: Design, *, engine_name: str, instance_name: str) -> Fault:
     """Adapt an engine's fault to one layer: in a layer called news, ``ENGINE-memory`` becomes ``news-memory``.
 
     A layer is one database, cache or application of the cluster, and its engine is the software that it runs.
-    ``component`` is the layer's custom name if it has one, and otherwise the engine's name.
+    ``instance_name`` is the layer's custom name if it has one, and otherwise the engine's name.
     """
     return replace(
         fault,
-        name=re.sub(f"^{engine}-", f"{component}-", fault.name),
-        target=qualify_target(fault.target, design, component),
+        name=re.sub(f"^{engine_name}-", f"{instance_name}-", fault.name),
+        target=qualify_target(fault.target, design, instance_name),
         # The faults of a second database or cache cover no known disaster, because a drill's clients use only the
         # default one.
-        codes=() if is_additional_layer(design, component) else fault.codes,
+        codes=() if is_additional_layer(design, instance_name) else fault.codes,
     )
 
 
@@ -64,7 +64,7 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
         scenario for template in SCENARIOS if (scenario := _bind_scenario(template, design, faults))
     )
     covered_codes = {code for template in SCENARIOS for code in template.codes}
-    # A fault gets a drill of its own if it asks for one, or if it simulates a disaster that no scenario covers.
+    # A fault gets a drill of its own if ``is_drill`` is set, or if it simulates a disaster that no scenario covers.
     standalone_faults = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered_codes)
     single_fault_drills = (
         _single_fault_scenario(fault) for fault in standalone_faults if is_target_possible(fault.target, design)

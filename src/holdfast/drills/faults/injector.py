@@ -59,7 +59,7 @@ class Injector:
             "do": "inject",
             "id": injection_id,
             "undo_after_s": undo_after_s,
-            # The source code of the program that the undo timer runs. It is named for a dead man's switch.
+            # The source code of the program that the undo timer runs. "switch" is short for dead man's switch.
             "switch": agent.read_helper_source("switch"),
             "inject": injection.inject,
             "heal": injection.heal,

@@ -61,7 +61,7 @@ nft --json list table inet "$1"
 
 
 def machine_faults() -> tuple[Fault, ...]:
-    """Return the faults of every machine."""
+    """Return the faults that can be injected into any machine, whatever runs on it."""
     loss_faults = [_packet_loss_fault(percent) for percent in (5, 30)]
     delay_faults = [_delay_fault(delay_ms) for delay_ms in (50, 200)]
     faults = (*_power_faults(), *_partition_faults(), *loss_faults, *delay_faults, _dns_fault(), *_resource_faults())
@@ -177,7 +177,7 @@ def _partition_faults() -> tuple[Fault, ...]:
         ),
         _partition_fault(
             "pair-cut",
-            "cut the link between {hosts}; all others reach both",
+            "cut the link between {hosts}; all other hosts still reach both",
             "only the link between {hosts} is broken: both are healthy",
             _separate_hosts,
             target="leader+sync_standby",
@@ -253,7 +253,7 @@ def _dns_fault() -> Fault:
         )
 
     promise = "nothing changes: no engine needs a name server to find its peers"
-    diagnosis = "{hosts} get no answers from name servers; everything else passes"
+    diagnosis = "{hosts} get no answers from name servers; other traffic is unaffected"
     return Fault("inside-dns", "drop all DNS queries of {hosts}", "everyone", promise, diagnosis, injections)
 
 
@@ -289,7 +289,7 @@ def _resource_faults() -> tuple[Fault, ...]:
         ),
         _hypervisor_fault(
             "machine-no-memory",
-            "leave {hosts} no memory to spare, and let a process leak 128 MiB there",
+            "take all free memory away from {hosts}, and let a process leak 128 MiB there",
             "{hosts} has run out of memory",
             capability="memory",
             make_injections=_leak_memory,

@@ -1,4 +1,4 @@
-"""Partial partitions: a host reaches only some of the services on the other hosts.
+"""Partial network partitions: a host reaches only some of the services on the other hosts.
 
 These faults are nftables rules inside the host itself, so they need only SSH and no hypervisor. The rules drop only
 packets to and from the cluster's other hosts. SSH and clients pass, and so does VRRP, since the floating address is

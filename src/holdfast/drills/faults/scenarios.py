@@ -89,7 +89,7 @@ SCENARIOS = (
     ),
     Scenario(
         "snapshot-revert",
-        "take a snapshot of the leader's host, let the host rejoin, then revert it to the snapshot",
+        "power off the leader's host for a snapshot, let it rejoin, then revert it to the snapshot",
         (PlannedFault("machine-snapshot", "leader"), PlannedFault("machine-revert", "leader", at_s=80.0)),
         promise="the host serves no stale data, and catches up from the others; nothing acknowledged is lost",
         settle_s=180.0,
@@ -145,7 +145,7 @@ SCENARIOS = (
     ),
     Scenario(
         "leader-without-standbys",
-        "cut the leader off from the other hosts, except for their members of the dcs",
+        "cut the leader off from everything on the other hosts except the dcs",
         (PlannedFault("inside-only-dcs", "leader", hold_s=30.0),),
         promise="the leader steps down because it cannot commit, and nothing acknowledged is lost",
     ),
@@ -310,7 +310,7 @@ SCENARIOS = (
         "kill a majority of the dcs members and keep them down",
         (PlannedFault("dcs:down", "majority", hold_s=40.0),),
         codes=("E1",),
-        promise="the leader continues while all other database members confirm it; nothing acknowledged is lost",
+        promise="the leader stays as long as it reaches all other database members; nothing acknowledged is lost",
         is_in_fast_suite=True,
     ),
     Scenario(
@@ -341,7 +341,7 @@ SCENARIOS = (
     ),
     Scenario(
         "switchover",
-        "switch the leader over under load",
+        "perform a switchover of the database under load",
         promise="writes pause for 1.5 s at most (3 s on a busy computer), no request fails, and nothing acknowledged "
         "is lost",
         maintenance=SWITCHOVER,

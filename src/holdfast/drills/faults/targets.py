@@ -303,7 +303,7 @@ def _resolve_minority(context: _TargetContext) -> tuple[str, ...]:
 
 
 def _resolve_majority(context: _TargetContext) -> tuple[str, ...]:
-    """So many dcs hosts that the dcs loses its quorum without them: all except those of `minority`."""
+    """Enough dcs hosts to break the quorum if they fail: all except those of `minority`."""
     minority_hosts = _resolve_minority(context)
     return tuple(sorted({member.host for member in members_offering(context.design, "dcs")} - set(minority_hosts)))
 
@@ -314,7 +314,7 @@ def _resolve_everyone(context: _TargetContext) -> tuple[str, ...]:
 
 
 def _resolve_leader_side(context: _TargetContext) -> tuple[str, ...]:
-    """The host of the database's leader, plus one application host if the leader's host is not one itself."""
+    """The host of the database's leader, plus one application host if the leader's host runs no application."""
     leader = _resolve_leader(context)
     if leader[0] in context.design.spec.hosts_of("app"):
         return leader

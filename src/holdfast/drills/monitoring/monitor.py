@@ -114,7 +114,7 @@ class Monitor:
         }
 
     async def __aenter__(self) -> Self:
-        """Open every stream, and wait for the first answers of all reachable hosts."""
+        """Open an event stream to each machine, and wait for the first answers of all reachable hosts."""
         self._tasks = [asyncio.create_task(host_monitor.run()) for host_monitor in self._host_monitors.values()]
         await asyncio.gather(*(self._wait_until_ready(host_monitor) for host_monitor in self._host_monitors.values()))
         self._begun_s = self._clock()
@@ -123,7 +123,7 @@ class Monitor:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Close every stream."""
+        """Close all event streams."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -131,12 +131,12 @@ class Monitor:
             *(host_monitor.close() for host_monitor in self._host_monitors.values()), return_exceptions=True
         )
 
-    async def pause(self) -> None:
+    async def pause_probes(self) -> None:
         """Wait for the current round of health probes to finish, then suspend the probes for `PAUSE_S`."""
         async with self._round_lock:
-            self.extend_pause()
+            self.extend_probe_pause()
 
-    def extend_pause(self) -> None:
+    def extend_probe_pause(self) -> None:
         """Suspend the health probes for `PAUSE_S` from now. Call this just before a fault or a change."""
         self._paused_until_s = self._clock() + PAUSE_S
 

@@ -120,7 +120,7 @@ def _companion_variables(
             # A program that reads DBHOST usually reads DBPASS, and not DBPASSWORD.
             word = "PASS" if part == "PASSWORD" and prefix.upper().endswith("DB") else part
             names = [prefix + (word.lower() if address_name.islower() else word)]
-            reason = f"added, but its name is a guess: look it up. The image's default {part.lower()} would be wrong"
+            reason = f"added to override the default {part.lower()}, but its name is a guess: check the image's docs"
             report.add(f"{service.name}.environment.{names[0]}", reason)
         changes |= dict.fromkeys(names, reference)
     return changes

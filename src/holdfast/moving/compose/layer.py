@@ -32,7 +32,7 @@ _REASONS_BY_IGNORED_KEY = {
     "restart|deploy.restart_policy.*|depends_on|init|pull_policy|container_name|logging|stdin_open|tty": (
         "not needed: Holdfast names, starts, restarts and logs containers itself"
     ),
-    "networks|links|hostname|network_mode|extra_hosts|dns": "there are no Compose networks, and no host names",
+    "networks|links|hostname|network_mode|extra_hosts|dns": "Holdfast has no Compose networks or host names",
     "user|group_add": "the container runs as the image's own user",
     "privileged|cap_add|cap_drop|devices|gpus|security_opt|sysctls|pid|ipc": (
         "all containers get the same few privileges, and no devices"
@@ -84,14 +84,15 @@ def layer_options(app: Application, settings: dict[str, str], project: Project) 
     if not app.port:
         report.add(
             f"{main.name}.ports",
-            "no HTTP port is named, so 80 is a guess: set `port` to the image's port",
+            "no HTTP port is given, so 80 is assumed: set `port` to the port that the image listens on",
             is_obstacle=True,
         )
     for port in main.ports.keys() - {app.port}:
-        report.add(f"{main.name}.ports ({port})", "the edge publishes only HTTP, and one port of each application")
+        report.add(f"{main.name}.ports ({port})", "the edge publishes only one HTTP port for each application")
     if main.ports and not app.domain:
         report.add(
-            f"{main.name}.ports", "not published: only its clients reach it. For visitors, give it `domains` instead"
+            f"{main.name}.ports",
+            "not published: only the applications in `clients` can reach it. To publish it, set `domains` instead",
         )
     if "fpm" in main.image.rpartition("/")[2]:
         report.add(f"{main.name}.image", "it speaks FastCGI: choose an image that serves HTTP", is_obstacle=True)
@@ -114,14 +115,17 @@ def _image_options(service: Service, project: Project) -> Options:
         if (context / build_file).is_file() or not image:
             for key in sorted(build.keys() - {"context", "dockerfile"}):
                 project.report.add(
-                    f"{service.name}.build.{key}", "builds take no options: put it into the Dockerfile"
+                    f"{service.name}.build.{key}",
+                    "build options are not supported: move this setting into the Dockerfile",
                 )
             project.report.add(f"{service.name}.build", "Podman needs the registry's name in each FROM line")
             return {"source": project.relative_path(context), "image": os.path.normpath(build_file)}
         project.report.add(f"{service.name}.build", f"{build_file} does not exist, so `image` is pulled instead")
     if not re.fullmatch(r"\w.*[^/:]", image) or "/:" in image:
         project.report.add(
-            f"{service.name}.image", "its name is incomplete: set its variables in .env", is_obstacle=True
+            f"{service.name}.image",
+            "the image's name is incomplete: define the variables that it uses in .env",
+            is_obstacle=True,
         )
     registry, separator, _ = image.partition("/")
     if separator and re.search("[.:]|^localhost$", registry):
@@ -137,7 +141,10 @@ def _choose_health_check(app: Application, report: Report) -> str:
     if url and url.port == app.port:
         return url.path
     if app.domain:
-        reason = "no request to the application's port was found, so `health` is /. It must answer with 2xx or 3xx"
+        reason = (
+            "no HTTP check of the application's port was found, so `health` is set to /. "
+            "That path must answer with 2xx or 3xx"
+        )
         report.add(f"{app.main.name}.healthcheck", reason)
     elif "healthcheck" in app.main.keys:
         report.add(f"{app.main.name}.healthcheck", "replaced with a check that the port is open")
@@ -161,7 +168,7 @@ def _translate_command(app: Application, service: Service, options: Options, pro
     """Return a service's entrypoint and command as one line; "" if it has none, or it cannot be translated."""
     argv, place = [*service.entrypoint, *service.command], f"{service.name}.command"
     if service.entrypoint:
-        reason = "the image's own entrypoint stays, and gets this one as its arguments. Most images then run it"
+        reason = "passed as arguments to the image's own entrypoint, which in most images runs them"
         project.report.add(f"{service.name}.entrypoint", reason)
     argv = [project.variables.hide_known(word) for word in argv]
     text = " ".join(argv)
@@ -176,7 +183,7 @@ def _translate_command(app: Application, service: Service, options: Options, pro
         options["settings"][target] = project.add_file(app, target, argv[-1])
         argv[-1] = f". {target}"
     if any(map(SECRET_MARK.search, argv)) or has_secret(text):
-        reason = "left out, because it contains a password: pass that in a variable"
+        reason = "left out, because it contains a password: pass the password in a variable"
         project.report.add(place, reason, is_obstacle=True)
         return ""
     if argv and re.match("[^/-].*/", argv[0]):
@@ -214,7 +221,9 @@ def _add_helper(app: Application, helper: Service, options: Options, project: Pr
     for key in helper.keys.keys() & {"healthcheck", "mem_limit", "expose"}:
         report.add(f"{helper.name}.{key}", "a worker has no such option")
     for name in (name for name, text in helper.environment.items() if main.environment.get(name) != text):
-        report.add(f"{helper.name}.environment.{name}", f"left out: it gets the variables of {main.name}")
+        report.add(
+            f"{helper.name}.environment.{name}", f"left out: this service gets the same variables as {main.name}"
+        )
 
 
 def _add_mount(app: Application, service: Service, mount: Mount, options: Options, project: Project) -> None:
@@ -230,7 +239,7 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
         reason = "left out: there is no Docker socket, so whatever starts or watches containers cannot work"
         report.add(place, reason, is_obstacle=service is app.main)
     elif _HOST_PATH.fullmatch(mount.source) or mount.target in ("/etc/localtime", "/etc/timezone"):
-        report.add(place, "left out: a container gets no files or devices of the server")
+        report.add(place, "left out: containers cannot mount the server's files or devices")
     elif mount.key == "tmpfs":
         options["volumes"][mount.target] = "temporary"
     elif mount.content is not None:
@@ -251,7 +260,7 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
             return
         options["volumes"][mount.target] = "shared"
         if mount.is_bind:
-            report.add(place, "becomes a volume: the folder's present files are not copied")
+            report.add(place, "becomes a volume: the folder's existing files are not copied")
         if mount.is_read_only:
             report.add(place, "becomes writable: only `settings` are read-only")
 

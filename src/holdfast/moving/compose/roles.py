@@ -44,7 +44,7 @@ class Application:
         return (self.main, *self.helpers)
 
     def uses(self, target: Service) -> bool:
-        """Return whether this application depends on the outside service ``target``, or has its address."""
+        """Return whether this application depends on or addresses ``target``, a service that is not its own."""
         return target not in self.services and any(
             service.depends_on(target) or addresses_in(service.environment, target) for service in self.services
         )
@@ -58,7 +58,7 @@ def find_applications(services: Sequence[Service], report: Report) -> tuple[list
         proxies = []
     for proxy in proxies:
         report.add(
-            proxy.name, "the edge replaces this proxy. Its rules, certificates and static files are not taken over"
+            proxy.name, "the edge replaces this proxy. Its rules, certificates and static files are not carried over"
         )
     databases = [service for service in services if OTHER_DATABASE.fullmatch(service.program)]
     for database in databases:
@@ -77,9 +77,9 @@ def find_applications(services: Sequence[Service], report: Report) -> tuple[list
             other.uses(app.main) or any(app.uses(service) for service in other.services) for other in reached
         )
         is_needed = is_connected and not runs_once(app.main, services)
-        reason = "left out: no application has its address. To keep it, add it as an internal service"
+        reason = "left out: no application refers to it. To keep it, add it as an internal service"
         if not app.port:
-            reason = "left out: it names no port, and only a program with an application's image can be a worker"
+            reason = "left out: it names no port, and it cannot be a worker because no application uses its image"
         for service in app.services:
             report.add(service.name, reason, is_obstacle=is_needed)
     return public, reached[len(public) :]
@@ -140,7 +140,7 @@ def runs_once(service: Service, services: Sequence[Service]) -> bool:
 
 
 def health_url(service: Service) -> HealthUrl | None:
-    """Return the port and the path that a service's health check requests; None if it is no HTTP request."""
+    """Return the port and the path that a service's health check requests; None if it does not use HTTP."""
     test = service.keys.get("healthcheck", {}).get("test", "")
     text = test if isinstance(test, str) else " ".join(test)
     match = max(_HEALTH_URL.finditer(text), key=lambda match: len(match[0]), default=None)
@@ -156,7 +156,7 @@ def _find_routes(service: Service) -> set[str]:
 
 
 def _list_addressed_ports(service: Service, services: Sequence[Service]) -> list[str]:
-    """Return the ports at which other services' variables address ``service``; "" for an address without a port."""
+    """Return the port of each address of ``service`` in other services' variables; "" where none is given."""
     ports = []
     for client in (client for client in services if client is not service):
         for name, match in addresses_in(client.environment, service).items():

@@ -17,7 +17,7 @@ from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.variables import COOLIFY_ADDRESS, Variables
 
 Keys = dict[str, Any]
-_CONFIG_HINT = "`docker compose config` checks a file, and prints it in a plain form"
+_CONFIG_HINT = "run `docker compose config` to check the file and print it in a normalized form"
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ def read_services(files: Sequence[Path], variables: Variables, report: Report) -
         # The exception's text is not shown, because it may quote a password.
         raise KnownError(f"{files[0]} does not follow the Compose specification; {_CONFIG_HINT}") from None
     for name in sorted(variables.unset_names):
-        report.add(f"${name}", "not set in .env or in your environment, and so empty")
+        report.add(f"${name}", "not set in .env or in your environment, so it is treated as empty")
     return services
 
 
@@ -172,7 +172,7 @@ def _merge(base: Keys, override: Keys) -> Keys:
 def _report_top_level_keys(document: Keys, report: Report) -> None:
     for key in document:
         if not re.fullmatch("version|name|services|volumes|networks|secrets|configs|x-.*", key):
-            report.add(key, f"not read; {_CONFIG_HINT}", is_obstacle=key == "include")
+            report.add(key, f"this key is ignored; {_CONFIG_HINT}", is_obstacle=key == "include")
     for name, volume in (document.get("volumes") or {}).items():
         if volume and volume.keys() & {"external", "driver_opts"}:
             report.add(f"volumes.{name}", "becomes a new, empty volume in the cluster")
@@ -231,7 +231,7 @@ def _read_ports(name: str, keys: Keys, report: Report) -> Iterator[tuple[int, st
             host_port, container_port = match[1], match[2]
             yield int(container_port), host_port or container_port
         else:
-            report.add(f"{name}.ports ({text})", "the edge publishes only HTTP, and one port of each application")
+            report.add(f"{name}.ports ({text})", "the edge publishes only one HTTP port for each application")
 
 
 def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[Mount]:

@@ -134,7 +134,7 @@ def store_options(store: Store, client_count: int, report: Report) -> dict[str, 
         f"the layer `{store.layer}` ({engine.title}) replaces this service. It starts empty, with its own settings",
     )
     if any("initdb" in mount.target for mount in service.mounts):
-        reason = "its initdb scripts do not run. Each application gets one database, and no superuser's rights"
+        reason = "its initdb scripts do not run. Each application gets one database, without superuser privileges"
         report.add(f"{service.name}.volumes", reason)
     if engine is _VALKEY and not any("allkeys-" in word for word in service.command):
         # Keep the default of Redis, which evicts no keys, because the cache may hold a queue of jobs.

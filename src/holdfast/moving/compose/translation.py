@@ -70,7 +70,7 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
     _name_layers(apps)
     for app in public:
         app.domain = _choose_domain(app, public[0], domain)
-    # A store that no application names is given to the first public one.
+    # If no application refers to a store, assign it to the first public application.
     clients = {store: [app for app in apps if app.uses(store.service)] or public[:1] for store in stores}
     layers = {}
     for app in apps:
@@ -118,13 +118,13 @@ def _choose_domain(app: Application, first_app: Application, domain: str) -> str
 
 
 def _choose_stores(app: Application, own_stores: Sequence[Store], stores: Sequence[Store], report: Report) -> Options:
-    """Return the options that select an application's database and cache, without TLS as in Compose."""
+    """Return the options that select an application's database and cache. TLS is off, as it is in Compose."""
     options: Options = {}
     for kind in ("database", "cache"):
         names = [store.layer for store in own_stores if store.engine.kind == kind]
         if len(names) > 1 and kind == "database":
             report.add(
-                app.main.name, f"an application has one database, here the layer `{names[0]}`", is_obstacle=True
+                app.main.name, f"an application can use only one database; `{names[0]}` was chosen", is_obstacle=True
             )
         if names:
             options |= {kind: "" if len(names) > 1 and kind == "cache" else names[0], f"{kind}_tls": False}
@@ -152,7 +152,7 @@ def _translate_environment(
         name for name in changes if name.endswith("_FILE") or environment.get(name, "").startswith("/run/secrets/")
     ]
     for name in file_variables:
-        # The program reads this value from a file, so the reference goes there.
+        # The program reads this value from a file, so write the reference into that file.
         path = environment[name] or f"/run/secrets/{name.lower()}"
         environment[name] = path
         settings[path] = project.add_file(app, path, changes.pop(name))
@@ -221,7 +221,7 @@ def _report_missing_addresses(
     for name, text in environment.items():
         is_unchanged = text and app.domain not in text and not any(target in text for target in targets.values())
         if app.domain and _OWN_ADDRESS.fullmatch(name) and is_unchanged:
-            report.add(f"{main.name}.environment.{name}", "unchanged: check whether it must name the new domain")
+            report.add(f"{main.name}.environment.{name}", "unchanged: check whether it needs the new domain")
     for target in (service for service in project.services if service is not main):
         for name in addresses_in(environment, target):
             report.add(
@@ -237,7 +237,7 @@ def _report_addresses_in_files(app: Application, settings: Mapping[str, str], pr
             text = (project.cluster_folder.resolve() / path).resolve().read_text(errors="replace")
         for service in project.services:
             if service is not app.main and any(find_addresses("", text, service)):
-                reason = f"the host name {service.name} does not exist: write a reference or a domain into this file"
+                reason = f"the host name {service.name} does not exist: replace it with a reference or a domain"
                 project.report.add(f"{app.main.name}.volumes ({target})", reason, is_obstacle=True)
 
 
@@ -276,7 +276,7 @@ def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> Iterato
             if sharing_layers:
                 yield f"{command}    # the same value as for {', '.join(sharing_layers)}"
             elif label.endswith("_VALUE") or THIRD_PARTY_SECRET.fullmatch(label) or _SPECIAL_FORMAT.fullmatch(label):
-                yield f"{command}    # as {label.removesuffix('_VALUE')} in Compose"
+                yield f"{command}    # the value of {label.removesuffix('_VALUE')} in Compose"
             else:
                 environment.pop(name, None)
                 options["secrets"].append(name)

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from holdfast.design.plain_secrets import is_secret
 
 SECRET_MARK = re.compile(r"«(\w+)»")
-# Secrets that another party issues, so that a random value is useless.
+# The names of secrets that a third party issues. Holdfast cannot generate these.
 THIRD_PARTY_SECRET = re.compile(
     r"(?i)(?!SERVICE_).*(SMTP|MAIL|AWS|S3|AZURE|GOOGLE|GITHUB|SLACK|STRIPE|SENTRY|TWILIO|OPENAI|OAUTH|OIDC|LDAP"
     r"|LICEN[CS]E|CLIENT_?SECRET|API_?(KEY|TOKEN)|ACCESS_?KEY|PRIVATE_?KEY).*"

@@ -61,7 +61,7 @@ _COMPILED_PACKAGES = {
 
 
 def plan_django(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project has a manage.py; return whether it has. Raises KnownError."""
+    """Return whether this is a Django project, and fill in the plan if it is. Raises KnownError."""
     scripts = [name for name in project.find(r"([\w.-]+/){0,2}manage\.py") if "django" in project.read(name).lower()]
     depths = [name.count("/") for name in scripts]
     # If several scripts are equally near the top, the folder holds several projects.
@@ -74,7 +74,8 @@ def plan_django(project: Project, plan: Plan) -> bool:
     wsgi_file = next(iter(project.find(rf"{re.escape(root)}(\w+/)*wsgi\.py")), "")
     module, settings = _find_settings(project, root, wsgi_file)
     manifest, requirements = _find_requirements(project, root)
-    plan.found.append(f"Django, with the settings {module} and the dependencies in {manifest or 'no file'}.")
+    dependencies = f"the dependencies in {manifest}" if manifest else "no list of dependencies"
+    plan.found.append(f"Django, with the settings module {module} and {dependencies}.")
     database = find_database(requirements) or DEFAULT_DATABASE
     add_database(plan, database)
     _plan_requirements(plan, manifest, requirements, database)
@@ -128,7 +129,7 @@ def _find_settings(project: Project, root: str, wsgi_file: str) -> tuple[str, st
     path = root + modules[0].replace(".", "/")
     package = re.escape(posixpath.dirname(path) if project.read(f"{path}.py") else path)
     production_files = project.find(rf"{package}/(settings_)?prod(uction)?(_settings)?\.py")
-    # A package with an empty __init__.py holds only variants of the settings.
+    # If the settings package has an empty __init__.py, the settings are in its modules, such as base.py.
     base_files = (
         []
         if project.read(f"{path}/__init__.py").strip()
@@ -171,7 +172,7 @@ def _is_pinned_below(line: str, version: str) -> bool:
 
 
 def _plan_requirements(plan: Plan, manifest: str, requirements: Mapping[str, str], database: Database) -> None:
-    """Add what the project lacks for production, and raise the versions that the servers' Python cannot run."""
+    """Add the packages that production needs, and upgrade those that are too old for the servers' Python."""
     additions = [name for name in ("django", "gunicorn", "whitenoise") if name not in requirements]
     if not find_database(requirements):
         additions.append("psycopg2-binary")
@@ -186,9 +187,9 @@ def _plan_requirements(plan: Plan, manifest: str, requirements: Mapping[str, str
         )
     upgrades = list(_list_upgrades(requirements))
     if additions:
-        plan.assumed.append(f"These are installed too: {', '.join(additions)}.")
+        plan.assumed.append(f"These packages are also installed: {', '.join(additions)}.")
     if upgrades:
-        plan.assumed.append(f"The servers have Python 3.13, so these replace your pins: {', '.join(upgrades)}.")
+        plan.assumed.append(f"Some pinned versions are too old for Python 3.13. Used instead: {', '.join(upgrades)}.")
     markers = [f"{name}; {marker}" for name, marker in _PLATFORM_SPECIFIC_PACKAGES.items() if name in requirements]
     plan.app["requirements"] = list(filter(None, (manifest, *additions, *upgrades, *markers)))
     compiled = [packages for name, packages in _COMPILED_PACKAGES.items() if name in requirements]
@@ -225,7 +226,7 @@ def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, sett
     if folder := _find_prebuilt_static_folder(project, root):
         plan.app["build"] = []
         plan.assumed.append(
-            f"{folder}/ is up to date. It has files whose sources are missing, so nothing is collected."
+            f"{folder}/ is up to date. collectstatic is not run, because the project lacks the sources of some files."
         )
     if re.search(r"COMPRESS_OFFLINE = (?!False)", settings):
         plan.app["build"].append(f"{manage} compress --force")
@@ -234,7 +235,7 @@ def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, sett
         # Without a build script, package.json lists only development tools. Exclude it, or Node would be installed.
         plan.exclude.append("/package.json")
     if "ASGI_APPLICATION" in settings and "channels" in settings:
-        plan.to_do.append("gunicorn serves no WebSockets. For those of Channels, make `command` start daphne.")
+        plan.to_do.append("gunicorn cannot serve WebSockets. If Channels uses them, make `command` start daphne.")
 
 
 def _find_prebuilt_static_folder(project: Project, root: str) -> str:

@@ -13,14 +13,14 @@ _WEB_SERVER_IMAGE = re.compile(r"(?i)FROM \S*(nginx|httpd|apache|caddy)(?!-unpri
 
 
 def plan_dockerfile(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project has a Containerfile or a Dockerfile; return whether it has."""
+    """Fill in the plan if the project has a Containerfile or a Dockerfile; return whether one was found."""
     name = next((name for name in ("Containerfile", "Dockerfile") if name in project.names), "")
     if not name:
         return False
     # Remove comments, and join continued lines.
     text = re.sub(r"(?m)^\s*#.*\n|\\\r?\n", " ", project.read(name))
     last_stage = re.split(r"(?im)^\s*(?=FROM )", text)[-1]
-    plan.found.append(f"A {name}. One of the servers builds it, so it must reach the registry of the base image.")
+    plan.found.append(f"A {name}. One of the servers builds it, and needs access to the base image's registry.")
     plan.app["image"] = name
     _plan_port(plan, text, last_stage)
     _plan_health(plan, last_stage)

@@ -112,7 +112,7 @@ def _is_machine_specific(path: Path, folder: Path) -> bool:
 class Plan:
     """How a project runs on a cluster.
 
-    - ``addresses``: the names under which visitors reach the site, the main one first.
+    - ``addresses``: the host names or IP addresses at which visitors reach the site, the main one first.
     - ``app``: the options of the application's layer, without ``environment``, ``secrets`` and ``exclude``.
     - ``layers``: the options of the other layers that it needs, by name.
     - ``new_files``: the texts of the files that adapt the project, by relative path.
@@ -149,7 +149,7 @@ class Plan:
         )
         if count := project.count_files(local_folder):
             self.to_do.append(
-                f"{local_folder}/ is in no release. Copy its files ({count:,}) after the first apply: "
+                f"{local_folder}/ is not deployed. Copy its files ({count:,}) after the first apply: "
                 f"holdfast app import --files {local_folder} --into {folder}"
             )
 

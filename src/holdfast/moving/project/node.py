@@ -22,15 +22,15 @@ _SERVERS = {
 }
 _NODE_SCRIPT = re.compile(r"(?:(?:cross-env )?NODE_ENV=\w+ )?(?:node|nodemon(?= [^-])) ([^&|;<>$`]+)")
 _DEVELOPMENT_SERVER = re.compile(r"\b(vite|react-scripts start|(ng|nx|vue-cli-service|webpack) serve|\w+ dev)\b")
-# Each tool's command for migrations, and a pattern for the files that show that the project has some.
+# Each tool's command for migrations, and a pattern for files that indicate that the project has migrations.
 _MIGRATIONS = {
     "prisma": ("prisma migrate deploy", r".*prisma/migrations/.*"),
     "drizzle-kit": ("drizzle-kit migrate", r".*meta/_journal\.json"),
     "knex": ("knex migrate:latest", r"knexfile\.\w+"),
     "sequelize-cli": ("sequelize db:migrate", r".*migrations/.*"),
 }
-# Packages that download a native library, and compile it if there is none for the server. The first two are the tools
-# with which most packages do so.
+# Packages that download a prebuilt native library, or compile it if none suits the server. The first two are helper
+# tools that most such packages depend on.
 _NATIVE_PACKAGE = re.compile(r'"(prebuild-install|(@mapbox/)?node-pre-gyp|(better-)?sqlite3|bcrypt|pg-native)"')
 _HEALTH_ROUTE = re.compile(r"""\b(?:app|server|fastify)\.get\(\s*['"]((?:/api)?/(?:healthz?|healthcheck|live))['"]""")
 _SESSION_STORE = re.compile("connect-(?!flash)|.*-session-store|express-.*-session")
@@ -100,7 +100,7 @@ def _plan_start(plan: Plan, command: str, code: str) -> None:
         plan.app["command"] = f"env NODE_OPTIONS=--require=./{HEALTH_SCRIPT} {command}"
         if command.startswith("node "):
             plan.app["command"] = command.replace("node ", f"node --require ./{HEALTH_SCRIPT} ", 1)
-        plan.assumed.append(f"The project has no health path, so {HEALTH_SCRIPT} answers /healthz inside its server.")
+        plan.assumed.append(f"The project has no health path, so {HEALTH_SCRIPT} adds /healthz to its server.")
     if "PORT" not in find_variables(code) and ".listen(" in code and (port := _FIXED_PORT.search(code)):
         plan.app["port"] = int(port[1])
         plan.found.append(f"The fixed port {port[1]}.")
@@ -152,7 +152,9 @@ def _plan_build(project: Project, plan: Plan, package: Mapping[str, Any]) -> Non
         plan.app["build_packages"].append("build-essential")
     plan.app["build"] = commands
     if conflict := node_version_conflict(project.read("package.json"), STABLE):
-        plan.assumed.append(f"{conflict}, and that is enough. If not: docs/how-to/containers.md#a-newer-node.")
+        plan.assumed.append(
+            f"{conflict}. Debian's version is sufficient. If not, see docs/how-to/containers.md#a-newer-node."
+        )
 
 
 def _plan_next_build(plan: Plan) -> None:
@@ -171,13 +173,15 @@ def _report_limits(project: Project, plan: Plan, dependencies: Collection[str], 
     start_script = _read_section(project.read_json("package.json"), "scripts").get("start", "")
     if "npm run start" in plan.app["command"] and _DEVELOPMENT_SERVER.search(start_script):
         plan.obstacles.append(
-            f"The start script ({start_script}) is for development. Make `command` start the result of the build."
+            f"The start script ({start_script}) is for development. Set `command` to run the production build."
         )
     reads_database = any(name.startswith(("DB_", "DATABASE_URL")) for name in variables)
     # "@@D" begins the placeholders for the database, such as @@DB_HOST@@ and @@DATABASE_URL@@.
     has_database_placeholder = "@@D" in "".join(plan.environment.values())
     if "database" in plan.layers and not reads_database and not has_database_placeholder:
-        plan.obstacles.append("The code reads no variable for its database. Connect with process.env.DATABASE_URL.")
+        plan.obstacles.append(
+            "The code reads no database settings from the environment. Connect with process.env.DATABASE_URL."
+        )
     if "express-session" in dependencies and not any(map(_SESSION_STORE.match, dependencies)):
         plan.obstacles.append(
             "express-session keeps logins in one server's memory, so visitors would lose them. "

@@ -11,7 +11,7 @@ from holdfast.moving.project.node import list_build_commands
 from holdfast.moving.project.stores import add_cache, add_database, find_database
 from holdfast.moving.project.variables import connect_variables, read_examples
 
-# Laravel needs these folders to be writable, although the settings below make it seldom use them.
+# Laravel needs these folders to be writable, although it seldom uses them with the settings below.
 _SCRATCH_FOLDERS = ("storage/framework/cache", "storage/logs")
 # The extensions that Debian packages separately, beyond those that every PHP site gets.
 _PHP_EXTENSIONS = ("apcu", "bz2", "gmp", "imagick", "ldap", "redis", "soap", "tidy")
@@ -39,7 +39,9 @@ def plan_laravel(project: Project, plan: Plan) -> bool:
     plan.environment["VIEW_COMPILED_PATH"] = "/tmp"  # noqa: S108
     plan.exclude += ["/vendor", "/storage/framework", "/storage/logs", "/bootstrap/cache/*.php", "/auth.json"]
     plan.exclude += ["/public/hot", "/public/storage"]
-    plan.assumed.append("APP_KEY is generated. If you bring encrypted data, use holdfast secret set APP_KEY.")
+    plan.assumed.append(
+        "APP_KEY is generated. If you import encrypted data, set the old key with holdfast secret set APP_KEY."
+    )
     return True
 
 
@@ -58,7 +60,7 @@ def _plan_laravel_database(project: Project, plan: Plan, migrations: str) -> Non
         return
     plan.app["database_tls"] = False
     key_pattern = r"->(id|\w*[iI]ncrements)\("
-    # primary() counts only from Laravel 11 on. Older versions add that key after the table has been created.
+    # Before Laravel 11, primary() does not help: the table is created without the key, which is added afterwards.
     is_laravel_11_or_later = "app/Http/Kernel.php" not in project.names
     if is_laravel_11_or_later:
         key_pattern += r"|primary\("
@@ -66,7 +68,8 @@ def _plan_laravel_database(project: Project, plan: Plan, migrations: str) -> Non
         plan.layers["database"]["parameters"] = {"innodb_force_primary_key": False}
         plan.to_do.append(
             "A migration creates a table without a primary key, which a cluster replicates slowly and less safely. "
-            "The file allows that for now. Give each table a key, and then remove `parameters`."
+            "The cluster file allows such tables for now. Give each table a primary key, and then remove "
+            "the database's `parameters`."
         )
 
 
@@ -74,7 +77,7 @@ def _plan_laravel_state(project: Project, plan: Plan, migrations: str) -> None:
     """Keep sessions, cached values and jobs where all servers find them."""
     tables = set(re.findall(r"""Schema::create\(\s*['"](\w+)""", migrations))
     store = "database" if {"sessions", "cache"} <= tables else "redis"
-    # The variable for the cache has another name since Laravel 11.
+    # Laravel 11 renamed CACHE_DRIVER to CACHE_STORE.
     cache_variable = "CACHE_DRIVER" if "CACHE_DRIVER" in project.read("config/cache.php") else "CACHE_STORE"
     plan.environment |= {"SESSION_DRIVER": store, cache_variable: store}
     if store != "database":
@@ -110,7 +113,9 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
     if not has_core and not project.find(r"wp-content/(themes|plugins)/.*"):
         return False
     plan.found.append(
-        "WordPress." if has_core else "WordPress's themes or plugins. WordPress itself will be Debian's."
+        "WordPress."
+        if has_core
+        else "WordPress's themes or plugins. WordPress itself will come from Debian's package."
     )
     add_database(plan, MYSQL)
     overlay_command = f"cp -R {_WORDPRESS_OVERLAY}/. . && rm -r {_WORDPRESS_OVERLAY}"
@@ -139,7 +144,7 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
         "holdfast app move instead (docs/how-to/move-in.md)."
     )
     plan.to_do.append(
-        "Log in as admin, and set your mail address. This shows the password: "
+        "Log in as admin, and set your mail address. To see the password, run: "
         "holdfast host exec HOST -- grep ADMIN_PASSWORD /etc/holdfast/app.env"
     )
     return True

@@ -61,7 +61,7 @@ def has_cache_client(dependencies: Collection[str]) -> bool:
 
 
 def add_stores(plan: Plan, dependencies: Collection[str]) -> None:
-    """Add the database and the cache for a program whose connections Holdfast can set only through variables."""
+    """Add the database and cache that a program needs, if Holdfast can configure it only through variables."""
     if database := find_database(dependencies):
         add_database(plan, database)
         plan.app["database_tls"] = False
@@ -73,8 +73,8 @@ def add_stores(plan: Plan, dependencies: Collection[str]) -> None:
         )
     elif driver := next(filter(_UNSUPPORTED_DRIVER.fullmatch, sorted(dependencies)), ""):
         plan.obstacles.append(
-            f"Holdfast does not run the database that {driver} connects to. Rent one, and give the application its "
-            "address with holdfast secret set."
+            f"Holdfast does not run the database that {driver} connects to. Use a managed database service, and "
+            "give its address to the application with holdfast secret set."
         )
     if has_cache_client(dependencies):
         add_cache(plan)

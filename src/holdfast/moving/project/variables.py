@@ -82,9 +82,14 @@ def fill_variables(plan: Plan, project: Project, required_names: Collection[str]
     if copied_names:
         plan.assumed.append(f"{', '.join(copied_names)}: the values in the project's example file are right.")
     if local_names := [name for name in copied_names if re.search(r"localhost|127\.0\.0\.1|sqlite", examples[name])]:
-        plan.to_do.append(f"Check these, whose examples suit a developer's computer: {', '.join(local_names)}.")
+        plan.to_do.append(
+            "Check these variables; their example values look like local development settings: "
+            f"{', '.join(local_names)}."
+        )
     if unknown_names:
-        plan.to_do.append(f"These are empty or random until you run holdfast secret set: {', '.join(unknown_names)}.")
+        plan.to_do.append(
+            f"These variables are empty or random until you run holdfast secret set: {', '.join(unknown_names)}."
+        )
 
 
 def report_local_data(plan: Plan, project: Project) -> None:
@@ -95,10 +100,11 @@ def report_local_data(plan: Plan, project: Project) -> None:
     unset_names = local_names - {*plan.environment, *plan.secrets}
     if names := sorted(name for name in unset_names if not re.fullmatch(cluster_patterns, name)):
         plan.to_do.append(
-            f".env is in no release. If the site needs them, set these with holdfast secret set: {', '.join(names)}."
+            ".env is not deployed. Set the variables that the site needs with holdfast secret set: "
+            f"{', '.join(names)}."
         )
     if databases := project.list_databases():
         plan.to_do.append(
-            f"SQLite files are in no release: {', '.join(databases)}. Take one out of `exclude` if the code only "
-            "reads it. For its data, see docs/how-to/from-folder.md#bring-your-data."
+            f"SQLite files are not deployed: {', '.join(databases)}. If the code only reads such a file, remove it "
+            "from `exclude`. To move its data to the cluster, see docs/how-to/from-folder.md#bring-your-data."
         )

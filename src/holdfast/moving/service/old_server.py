@@ -9,7 +9,7 @@ Usage: run guard|serve|remove|reopen
 - ``serve``: answers requests of the cluster's hosts and of the operator. Each is a line of JSON that names a method
   of `Session` and its arguments, and gets a line with the ``result`` or an ``error``.
 - ``remove``: aborts the import unless it is committed, and undoes all changes. After a commit the site stays closed.
-- ``reopen``: opens the old site again after a commit, in order to go back.
+- ``reopen``: opens the old site again after a commit, for a return to the old server.
 
 The old server may have Python 3.8, so this module uses nothing newer.
 """
@@ -66,7 +66,7 @@ class Session:
         self._listed_at_ns = 0
 
     def install(self, user: str, key: str, site: dict[str, Any]) -> None:
-        """Store the description of the ``site``, add a line to a user's authorized keys, and start the guard."""
+        """Store the description of the ``site``, authorize the SSH ``key`` for ``user``, and start the guard."""
         account = pwd.getpwnam(user)
         keys_file = f"{account.pw_dir}/.ssh/authorized_keys"
         setup = {**site, "key": key, "keys_file": keys_file, "uid": account.pw_uid}
@@ -105,7 +105,7 @@ class Session:
         return self._site.update(lambda record: cutover.begin_attempt(record, *arguments))
 
     def proceed(self, may_pause: bool = True) -> Record:
-        """Keep the verification going, or begin to pause requests if it is complete; see `cutover.proceed`."""
+        """Begin to pause requests if the copies are verified, or else extend the deadline; see `cutover.proceed`."""
         return self._site.update(lambda record: cutover.proceed(record, may_pause, time.monotonic()))
 
     def vote(self, voter: str, attempt: int, state: str, failure: str = "", fence: object = None) -> Record:
@@ -130,7 +130,7 @@ class Session:
             if time.monotonic() > deadline_s:
                 raise OldSiteError(f"the old site has not reopened: see journalctl -u {unit.name} there")
             sleep_before_polling(record)
-            # An import that was interrupted while it was being set up has no guard.
+            # If the import was interrupted during its setup, no guard is running, so do the guard's work here.
             is_idle = record.state in (cutover.PREPARING, cutover.FOLLOWING)
             record = self._site.guard_once() if is_idle else self._site.read_record()
         return record

@@ -115,12 +115,12 @@ class OldSite:
         if self.load("closed") is None:
             statuses = {folder: Path(folder).stat() for folder in folders}
             self.store("closed", {path: (status.st_uid, status.st_mode) for path, status in statuses.items()})
-        # Only root can now enter the folders. Unlike a read-only mount, this holds in containers and after a reboot.
+        # Let only root enter the folders. Unlike a read-only mount, this also works in containers and after a reboot.
         for folder in folders:
             _set_access(folder, os.geteuid(), 0o700)
         for command in self.load("fence", {}).get("close", ()):
             run_command({**command, "timeout_s": min(command["timeout_s"], deadline_s - time.monotonic())})
-        # In a shared folder, a file that another host is creating is also open in this host's own copy.
+        # Check the local copies too: a file that another host is creating in a shared folder is also open there.
         _wait_for_writers([*folders, *setup["sources"]])
         if setup["check"]:
             _run_until_success(setup["check"])
@@ -131,7 +131,7 @@ class OldSite:
         for command in self.load("fence", {}).get("reopen", ()):
             run_command(command)
         for folder, (owner, mode) in (self.load("closed") or {}).items():
-            # Skip unchanged folders. If closing one failed, resetting it would fail too and keep the site paused.
+            # Skip unchanged folders. If closing one failed, resetting it would fail too and keep the site closed.
             status = Path(folder).stat()
             if (status.st_uid, status.st_mode) != (owner, mode):
                 _set_access(folder, owner, stat.S_IMODE(mode))

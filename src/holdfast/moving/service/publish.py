@@ -4,7 +4,7 @@ Usage: publish INCOMING, with the application's folder as the current folder.
 
 Standard input is JSON: ``sent`` maps the path of each file in the folder INCOMING to its destination in the current
 folder, and ``unwanted`` lists the entries of the current folder that are deleted afterwards. For a volume,
-``attributes`` maps paths to their modes and the targets of symlinks.
+``attributes`` maps each path to a pair: its mode, and its target if it is a symlink.
 
 For a container, this program runs as the container's root.
 """

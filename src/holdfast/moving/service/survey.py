@@ -56,7 +56,7 @@ def _read_output(*argv: str) -> str:
 
 
 def find_closed_sites() -> dict[str, list[str]]:
-    """Return the database and folders that each completed import has closed, by that import's state folder."""
+    """Map the state folder of each completed import to the database and folders that it has closed to writes."""
     closed_sites = {}
     for record_file in Path("/var/lib/holdfast-cutover").glob("*/record.json"):
         if json.loads(record_file.read_text())["state"] == "committed":

@@ -38,7 +38,7 @@ KINDS = ("program", "file", "package", "user", "directory", "certificate", "once
 
 @exclusive_change()
 def answer(request: Data) -> Data:
-    """Apply parts member by member, reporting each as an event. Raises HostError at the first part that fails.
+    """Apply the parts member by member, with an event for each part. Raises HostError at the first part that fails.
 
     Three kinds of parts are applied first, for all members together: Holdfast's program, then the files marked
     ``early``, and then the packages.

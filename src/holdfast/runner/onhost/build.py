@@ -35,13 +35,13 @@ from holdfast.runner.onhost.unpack import extract_with_bundles
 FOLDER = LEDGER.with_name("build")
 UNIT = "holdfast-build"
 BUILD_HOME = "/var/cache/holdfast"
-# A build root is recreated at this age, because it lacks too many package updates by then.
+# A build root is recreated at this age, because its packages are too far out of date by then.
 MAX_ROOT_AGE_S = 14 * 86400.0
 # How many sets of installed dependencies are kept for later builds.
 DEPENDENCIES_KEPT = 3
 # The timeout of each build command. It is generous, because the operator can always cancel a build.
 TIMEOUT_S = 86400.0
-# systemd passes the secret variables in this file to the build commands. On a command line, any user could see them.
+# systemd reads the build's secret variables from this file. On a command line, any user could see them.
 SECRETS_FILE = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
 # The shortest and longest pause between progress events. Sending an event fails if the operator has disconnected, so
@@ -126,7 +126,8 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         files.remove(root.with_suffix(".new"))
     if not root.exists():
         emit_event(
-            event="note", text=f"creating a Debian build root with {', '.join(packages) or 'no extras'} (once)"
+            event="note",
+            text=f"creating a Debian build root with {', '.join(packages) or 'no extra packages'} (once)",
         )
         ensure_packages(["mmdebstrap"])
         new_root = root.with_suffix(".new")

@@ -90,11 +90,11 @@ class S3Object:
             reply = connection.getresponse()
             response_text = reply.read(4096).decode(errors="replace")
         code = response_text.partition("<Code>")[2].partition("<")[0]
-        # MinIO refuses to delete a locked version with another code, and the text "WORM" (write once, read many).
+        # MinIO reports a locked version with a different error code, and the text "WORM" (write once, read many).
         refused = code == "AccessDenied" or "WORM" in response_text
         allowed = reply.status < HTTPStatus.MULTIPLE_CHOICES
         if not allowed and not refused:
-            raise HostError(f"{method} of the canary failed with {reply.status} {code}")
+            raise HostError(f"the {method} request for the canary file failed with {reply.status} {code}")
         new_version = reply.getheader("x-amz-version-id", "null")
         return Reply(allowed, "" if new_version == "null" else new_version)
 

@@ -12,7 +12,8 @@ from holdfast.runner.onhost.processes import NoAnswerError, lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
 DISK_FULL = (
-    "the disk is full and its reserve is used up: free some space (du -xm / | sort -n | tail lists large folders)"
+    "the disk is full, including the space that Holdfast had set aside: "
+    "free some space (du -xm / | sort -n | tail lists large folders)"
 )
 LOW_PRIORITY_REQUESTS = ("look", "observe", "survey", "evidence", "audit")
 

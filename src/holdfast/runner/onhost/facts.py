@@ -1,4 +1,4 @@
-"""Collect facts about a server before Holdfast sets it up. Read-only; the preflight evaluates the results."""
+"""Collect facts about a server before Holdfast sets it up. Nothing is changed; the preflight evaluates them."""
 
 import json
 import os

@@ -25,7 +25,7 @@ def answer(request: Data) -> Data:
     ``held`` false. If the lock was not available, its ``holder`` describes, as JSON, who is using the server.
 
     A task is a step that continues without the operator, so an interrupted command may have left one running. Until
-    that task ends, only the same command may take the lock. The answer then describes the task in ``running_task``.
+    that task ends, only the same command may take the lock. Its early answer has the task in ``running_task``.
     """
     try:
         with hold_lock(APPLY_LOCK, timeout_s=0) as file:

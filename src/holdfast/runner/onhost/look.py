@@ -249,7 +249,7 @@ def inspect_unit(part: Data, facts: Data) -> Data:
         )
         if is_active:
             return {"state": "differs", "reason": "is running"}
-        return {} if is_masked_or_absent else {"state": "differs", "reason": "could start"}
+        return {} if is_masked_or_absent else {"state": "differs", "reason": "is not masked, so it could start"}
     if properties.get("LoadState") == "not-found":
         return {"state": "absent"}
     problems = [] if is_enabled else ["not enabled"]

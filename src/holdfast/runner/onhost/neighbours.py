@@ -101,7 +101,7 @@ class ArpProber:
 
 def build_probe_frame(mac: bytes, address: bytes) -> bytes:
     """Return the ARP probe frame for an address."""
-    # The numbers are the types of Ethernet and IPv4, and the lengths of their addresses (RFC 826).
+    # 1 and 0x0800 stand for Ethernet and IPv4; 6 and 4 are the lengths of their addresses (RFC 826).
     return _ARP_FRAME.pack(_BROADCAST, mac, _ARP, 1, 0x0800, 6, 4, _REQUEST, mac, _NO_SENDER, bytes(6), address)
 
 

@@ -42,7 +42,7 @@ _INSTALL = ("-o", "APT::Cmd::Pattern-Only=true", "install", "-y", "--no-install-
 
 
 def install(ledger: Ledger, parts: list[Data]) -> None:
-    """Install packages, and mask the units that come with those marked ``masked``. Raises HostError."""
+    """Install packages. If a package is marked ``masked``, mask its systemd units. Raises HostError."""
     os.environ |= _INSTALL_ENV
     if ledger["installing"]:
         repair_installation(ledger)

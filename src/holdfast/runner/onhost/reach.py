@@ -22,9 +22,9 @@ from holdfast.runner.onhost.protocol import Data
 NO_ANSWER = "no answer"
 # Only a blocked path uses up all tries. The timeout is multiplied by the request's ``slowness`` for slow hosts.
 TRY_TIMEOUT_S, TRIES = 1.0, 6
-# Every target under test needs a file descriptor.
+# The number is limited because every target under test needs a file descriptor.
 MAX_PARALLEL_TARGETS = 300
-# The MTUs of providers and tunnels, and the minimum that every network supports.
+# Common MTUs of providers and tunnels, down to the minimum that every network supports.
 USUAL_MTUS = (8950, 1500, 1480, 1460, 1450, 1420, 1400, 1380, 1350, 1300, 1280, 1200, 1000, 576)
 # Round trips are timed until one of these limits is reached: samples, lost packets or total time.
 MAX_SAMPLES, MAX_LOSSES, MAX_SAMPLING_S = 30, 3, 0.5

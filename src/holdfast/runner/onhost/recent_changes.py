@@ -21,7 +21,7 @@ MAX_CHANGES_OF_A_KIND = 12
 # Units that start within this time after a boot are not reported separately.
 BOOT_DURATION_S = 60
 DPKG_LOG_TAIL_BYTES = 65536
-# Files that the system rewrites by itself, and those that `_find_overrides` reports.
+# Not reported as edits: files that the system rewrites by itself, and those that `_find_overrides` reports.
 _ROUTINE_FILE = re.compile(r"/etc/(holdfast/|ld\.so\.cache|adjtime|\.|systemd/system.*\.d/)|[-~]$|\.(lock|swp)$")
 
 
@@ -90,7 +90,7 @@ def _find_packages() -> Iterator[Change]:
         )
         if actions:
             last_time = actions[-1][0]
-            # Times that agree up to the tens of minutes count as one run of apt.
+            # All entries in the same ten-minute interval as the last one count as one run of apt.
             last_period = last_time[: len("YYYY-MM-DD HH:M")]
             names = [name for time_text, _, name in actions if time_text.startswith(last_period)]
             text = f"packages changed: {', '.join(names[-4:])}{', …' if len(names) > 4 else ''}"

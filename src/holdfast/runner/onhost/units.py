@@ -23,8 +23,8 @@ _AUTOSTART_STATES = ("enabled", "enabled-runtime", "generated")
 def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
     """Return which units are outdated, and which are not running.
 
-    ``packages`` maps each unit to check to the packages whose files it reads at startup. A unit is outdated if it
-    still runs code that an update has replaced.
+    The keys of ``packages`` are the units to check; the values are the packages whose files each unit reads at
+    startup. A unit is outdated if it still runs code that an update has replaced.
     """
     names = sorted(packages)
     # Use is-active: `systemctl show` fetches all properties even if few are requested, and takes five times as long.
@@ -131,7 +131,8 @@ def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], le
 
     ``units`` and ``ports`` map each unit name and port that the cluster needs to the member that needs it.
     """
-    # The ledger records what Holdfast has installed. For a unit that another unit starts, it lists only the file.
+    # The ledger records what Holdfast has installed. A unit that is started by another unit appears only under
+    # "files", not under "units".
     managed_units = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
     # Some units merely group other units, which systemd lists under ConsistsOf. Those units are checked too.
     groups = read_unit_properties([name for name in units if name not in managed_units], "Id,ConsistsOf")

@@ -32,8 +32,8 @@ def answer(request: Data) -> Data:
 
     - With ``pieces``: return the names of those that are absent or damaged, as ``missing``.
     - With ``piece``: store standard input as the piece of that name.
-    - Otherwise: unpack standard input into the directory ``path``, and retain the application's ``keep`` newest
-      archives.
+    - Otherwise: unpack standard input into the directory ``path``, and remove the application's old archives.
+      ``keep`` is the number of archives to retain.
     """
     path = Path(request["path"])
     pieces_dir = path.parent / PIECES

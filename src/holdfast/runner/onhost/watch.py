@@ -28,7 +28,8 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 # The delay before a command that exited is restarted. Polling a member that is down must be cheap, especially while
 # the others elect a new leader.
 RETRY_S = 0.5
-# Watching ends after this long without input. While connected, the operator's computer asks for the time more often.
+# Watching ends after this long without input. As long as the operator's computer is connected, it sends clock
+# requests at shorter intervals than this.
 IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 

@@ -37,7 +37,7 @@ def check_clones(identities: Identities) -> Iterator[Finding]:
             for field, name, remedy in _CLONE_FIELDS:
                 if getattr(first, field) and getattr(first, field) == getattr(second, field):
                     problem = f"they have the same {name}, as clones do"
-                    yield warning(Check.IDENTITY, (host, other_host), problem, f"on all but one: {remedy}")
+                    yield warning(Check.IDENTITY, (host, other_host), problem, f"on all but one host: {remedy}")
 
 
 def check_architectures(identities: Identities) -> Iterator[Finding]:
@@ -63,7 +63,7 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
     if not spec.wireguard and not identity.interface_with(host.address):
         cidrs = (cidr for interface in identity.interfaces for cidr in interface.addresses)
         addresses = [cidr for cidr in cidrs if not IPv4Interface(cidr).is_loopback]
-        problem = f"no interface has its address {host.address}; it has {', '.join(addresses) or 'none'}"
+        problem = f"no interface has its address {host.address}; addresses found: {', '.join(addresses) or 'none'}"
         remedy = "bring its interface up, or correct `address`; a provider's NAT address belongs under `public`"
         yield refusal(Check.ADDRESS, host.name, problem, remedy)
     elif macs := facts.macs_by_address.get(host.address):
@@ -97,7 +97,7 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
     """Check that an edge host can take over the floating address."""
     edge, names = site.edge, [interface.name for interface in identity.interfaces]
     if edge.vip and edge.interface and edge.interface not in names:
-        problem = f"it has no interface {edge.interface} that is up, only {', '.join(names)}"
+        problem = f"interface {edge.interface} is missing or down; interfaces that are up: {', '.join(names)}"
         yield refusal(Check.VIP, host, problem, "correct or remove `interface` in the edge layer")
     elif edge.vip and not edge.moved_by_provider and not find_interface_towards(identity, edge.vip):
         problem = f"the floating address {edge.vip} is in none of its subnets, so ARP cannot resolve it"

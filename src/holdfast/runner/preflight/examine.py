@@ -277,7 +277,7 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
 
 
 async def _request_record(wire: Wire, module: str, record_type: type[T], **request: object) -> T:
-    """Send a request to a module of `runner.onhost`, which returns its record under the module's own name."""
+    """Send a request to a module of `runner.onhost`, and return the record whose key is the module's name."""
     answer = await agent.ask(wire, module, request)
     return records.load(record_type, answer[module])
 

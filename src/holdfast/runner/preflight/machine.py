@@ -78,7 +78,7 @@ _ALTERATION_TEXTS = {
     "preloaded_libraries": ("every program preloads these libraries", "remove them from /etc/ld.so.preload"),
     "misowned_folders": ("an engine's user does not own its folder", "correct the owner with chown"),
     "static_arp_addresses": (
-        "a permanent ARP entry would not follow a failover",
+        "these addresses have a permanent ARP entry, which a failover would not update",
         "ip neighbour delete ADDRESS dev NAME",
     ),
 }
@@ -125,7 +125,7 @@ def check_privileges(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 
 
 def check_memory(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:
-    """Check the amount of memory. A host without a database or an application needs no minimum size."""
+    """Check the amount of memory. The minimum applies only to hosts with a database or an application."""
     bytes_by_layer = {
         name: layer.options.memory_bytes(host) for name, layer in spec.layers.items() if host in layer.hosts
     }
@@ -207,7 +207,7 @@ def check_free_space(host: str, statuses: tuple[PathStatus, ...]) -> Iterator[Fi
 def check_flush_time(host: str, flush_s: float | None) -> Iterator[Finding]:
     """Check how long a write takes to reach the disk."""
     if flush_s is not None and flush_s > FLUSH_WARN_S:
-        problem = f"a flush to the disk of /var/lib takes {flush_s * 1000:.0f} ms, and every commit waits for one"
+        problem = f"flushing a write to /var/lib takes {flush_s * 1000:.0f} ms, which delays every commit"
         yield warning(Check.FLUSH, host, problem, "use an SSD, or a volume with more IOPS")
 
 
@@ -297,7 +297,7 @@ def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     if facts.accepts_passwords:
         yield warning(Check.LOGIN, host, PASSWORD_LOGIN, KEYS_ONLY_REMEDY)
     if not facts.forwards_ports:
-        problem = "sshd does not allow port forwarding, which the commands show console, app tunnel and drill need"
+        problem = "sshd does not allow port forwarding, which `show console`, `app tunnel` and `drill` need"
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 

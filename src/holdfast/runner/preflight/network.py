@@ -149,7 +149,7 @@ def check_mtu_black_holes(spec: Spec, results: Mapping[str, Connectivity]) -> It
         max_packet_bytes = min(route.max_packet_bytes for _, route in host_holes)
         remedy = "set the MTU of the interfaces to that of their network"
         if max_packet_bytes:
-            remedy += f"; packets of {max_packet_bytes} bytes arrive"
+            remedy += f"; the largest packet that arrived had {max_packet_bytes} bytes"
         # On a lossy path, large packets may have been lost by chance, so that is only a warning. With a tunnel, it is
         # enough that the tunnel's smaller packets pass.
         is_harmful = not spec.wireguard or max_packet_bytes < TUNNEL_PACKET_BYTES
@@ -163,7 +163,7 @@ def check_packet_loss(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
     for (host, peer), routes in _group_routes_by_pair(results).items():
         if (lost := sum(route.lost for route in routes)) >= LOST_PACKETS_WARN:
             problem = (
-                f"packets are lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
+                f"{lost} of {sum(route.sent for route in routes)} test packets between {host} and {peer} were lost"
             )
             remedy = "check cables, load and rate limits: loss causes needless failovers"
             yield warning(Check.LOSS, (host, peer), problem, remedy)
@@ -180,7 +180,7 @@ def check_latency(spec: Spec, results: Mapping[str, Connectivity]) -> Iterator[F
                 yield warning(Check.DELAY, pair, problem, "choose sites that are closer together")
         elif round_trip_s > ROUND_TRIP_WARN_S:
             remedy = "keep the hosts of a site in one region; use a second site for distant hosts"
-            yield warning(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy)
+            yield warning(Check.DELAY, pair, f"{problem}, which delays every commit", remedy)
 
 
 def _list_routes(results: Mapping[str, Connectivity]) -> list[tuple[str, Route]]:
@@ -246,5 +246,8 @@ def check_vip_filtering(
         {target.host for target in reached_targets if target.protocol == "udp" and target.host in seen_sources}
     )
     if listening_hosts and not any(vip in seen_sources[host] for host in listening_hosts):
-        problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
-        yield refusal(Check.VIP, tuple(results), problem, f"let each edge host send from it; or {NO_ARP_REMEDY}")
+        problem = (
+            f"the network drops packets from the floating address {vip}, as is usual in clouds or with IP filters"
+        )
+        remedy = f"allow each edge host to send from that address; or {NO_ARP_REMEDY}"
+        yield refusal(Check.VIP, tuple(results), problem, remedy)

@@ -84,7 +84,7 @@ def check_usable(host: str, system_info: SystemInfo, debian: Debian) -> Finding 
     # Compare the codename: a release has no number in /etc/os-release while it is "testing".
     if (values.get("id"), values.get("codename")) != ("debian", debian.codename):
         problem = f"it runs {values.get('name') or 'an unknown system'}, and this cluster needs Debian {debian}"
-        return refusal(Check.SYSTEM, host, problem, f"{reinstall}. The cluster file's key `debian` names the release")
+        return refusal(Check.SYSTEM, host, problem, f"{reinstall}. `debian` in the cluster file selects the release")
     if "systemd" not in values:
         return refusal(Check.SYSTEM, host, "it was not started by systemd", reinstall)
     if missing := [package for program, package in PROGRAMS.items() if program not in values]:
@@ -93,8 +93,8 @@ def check_usable(host: str, system_info: SystemInfo, debian: Debian) -> Finding 
         problem = "its python3 is too old, or lacks the standard library"
         return refusal(Check.SYSTEM, host, problem, "apt-get install python3; keep any other python3 off root's PATH")
     if not output.stdout.startswith("now="):
-        problem = f"every command first prints {output.stdout.partition('now=')[0].strip()[:80]!r}"
-        return refusal(Check.LOGIN, host, problem, "let ~/.bashrc and ~/.ssh/rc print only in interactive shells")
+        problem = f"the output of every command begins with {output.stdout.partition('now=')[0].strip()[:80]!r}"
+        return refusal(Check.LOGIN, host, problem, "make ~/.bashrc and ~/.ssh/rc print only in interactive shells")
     return None
 
 

@@ -11,13 +11,18 @@ from holdfast.views.proposal import describe_answers, describe_plan, describe_re
 from holdfast.views.report.markdown import bullets, escape_markdown, escape_prose, table, wrap_blocks
 from holdfast.views.text import capitalize_first, unique
 
-# The columns of the table of alternatives: name, monthly price without and with wages, outage when a server dies,
-# yearly downtime, and missed goals.
-ALTERNATIVE_COLUMNS = ("alternative", "a month", "with wages", "a server dies", "down a year", "misses")
+ALTERNATIVE_COLUMNS = (
+    "alternative",
+    "monthly price",
+    "including wages",
+    "outage if a server dies",
+    "yearly downtime",
+    "missed goals",
+)
 NEXT_STEPS = (
     "`holdfast check` names a remedy for each weakness.",
     "`holdfast drill prove` measures the failure times in a lab.",
-    "`holdfast app import --plan` estimates a move by dump, and lists its steps.",
+    "`holdfast app import --plan` lists the steps of importing a database dump, and estimates the time.",
     "`holdfast check go-live` says what is still missing, and which tests have passed.",
 )
 

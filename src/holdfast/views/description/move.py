@@ -14,7 +14,7 @@ from holdfast.moving.plan import SWITCH_S, Move, Transfer, estimate_outage_s
 from holdfast.views.report.markdown import bullets
 from holdfast.views.text import join_names
 
-DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the working files"
+DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the other files"
 # The longest outage that fits into one night.
 NIGHT_S = 6 * 3600.0
 
@@ -29,7 +29,7 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
         duration = format_rough_duration(Transfer(answers.uploads_gb * 1e9).import_s)
         yield (
             f"**First copy the uploads to object storage,** as your software's manual describes. Allow {duration}. "
-            "After closing the old site, copy the newest uploads. Import only the application's working files."
+            "After closing the old site, copy the newest uploads. Import only the files that stay on the servers."
         )
         if UPLOADS in transfers:
             transfers[WORKING_FILES] = transfers.pop(UPLOADS)
@@ -72,7 +72,7 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
         if transfer.import_s:
             size = format_decimal_size(transfer.size_bytes)
             duration = format_rough_duration(max(transfer.import_s, 1))
-            basis = f", according to the import of {transfer.rehearsal.day}" if transfer.rehearsal else ""
+            basis = f", based on the rehearsal on {transfer.rehearsal.day}" if transfer.rehearsal else ""
             yield f"Importing {name} ({size}) takes about {duration}{basis}."
     dump, uploads = transfers.get(DATABASE, Transfer()), transfers.get(UPLOADS, Transfer())
     # Advise importing the uploads in advance only if they make up a large share of the outage: they take longer than
@@ -98,8 +98,8 @@ def _move_steps(design: Design, application: str) -> Iterator[str]:
     yield f"**Rehearse** with {join_names(commands)}. Test with `mail: catch`, and with payments switched off."
     yield "**Two days before,** lower the TTL of your DNS records to 5 minutes."
     yield "**On the day,** close the old site, stop its scheduled jobs, and repeat the commands of the rehearsal."
-    yield "**Switch** mail and payments on, and point DNS at the cluster. Never import again: that erases new data."
+    yield "**Switch:** enable mail and payments, and point DNS at the cluster. Another import would erase new data."
     yield (
-        "**To go back** before the switch, reopen the old site. After the switch, close the new one, load the output "
-        f"of `holdfast app export FOLDER{app_option}` on the old server, and point DNS back."
+        "**To go back** before the switch, reopen the old site. After the switch, close the new site, load the "
+        f"output of `holdfast app export FOLDER{app_option}` on the old server, and point DNS back."
     )

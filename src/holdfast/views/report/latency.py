@@ -53,7 +53,7 @@ def latency_plot(drill: DrillRecord, name: str, max_points: int) -> str:
         time_axis(time_scale, TOP, BOTTOM),
         *(_draw_markers(outcome, markers) for outcome in OUTCOME_LABELS),
     )
-    description = f"{format_count(len(drill.points))} operations. The table below says the same."
+    description = f"{format_count(len(drill.points))} operations. The table below has the same data."
     return plot_svg(f"{name}-latency", f"Latency during {drill.title}", description, BOTTOM + 24, body)
 
 

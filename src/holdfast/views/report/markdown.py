@@ -30,7 +30,7 @@ WIDTH = 120
 # or digit cannot start emphasis, so it is not matched.
 _SPECIAL_CHARACTER = re.compile(r"([\\`*\[\]<>|&~$]|(?<![^\W_])_)")
 _GLOSSARY = (
-    ("kept", "there is evidence of the fault, and every promise held during it and afterwards"),
+    ("kept", "the fault demonstrably occurred, and every promise held during it and afterwards"),
     ("broken", "at least one promise did not hold"),
     ("unknown", "too little was observed to judge: it counts neither as kept nor as broken"),
     ("gap", "the longest time between two successes, as seen by a client outside the cluster"),
@@ -143,7 +143,7 @@ def _promises_table(proof: Proof) -> str:
         (promise.sentence, promise.target, promise.measured, promise.verdict.value, drill_title, str(drill_count))
         for promise, drill_title, drill_count in worst_promises(proof.drills)
     )
-    return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, first_numeric=5)
+    return table(("promise", "target", "worst measured", "verdict", "worst drill", "drills"), rows, first_numeric=5)
 
 
 def _drills_table(proof: Proof) -> str:
@@ -222,8 +222,8 @@ def _recovery_bullets(drill: DrillRecord) -> Iterable[str]:
     yield f"Old leader: {describe_old_leader(drill)}."
     yield f"Healed {escape_markdown(describe_recovery(drill))}."
     yield (
-        f"Begun {escape_markdown(format_timestamp(drill.started_at))} UTC, "
-        f"{format_duration(drill.length_s)} long, seed {drill.seed}."
+        f"Started at {escape_markdown(format_timestamp(drill.started_at))} UTC, "
+        f"lasted {format_duration(drill.length_s)}, random seed {drill.seed}."
     )
 
 

@@ -85,7 +85,7 @@ def headline(proof: Proof) -> str:
     if counts[Verdict.KEPT] == total:
         return f"Every promise was kept in {counted(total, 'drill')}"
     parts = [f"{counts[verdict]} {verdict.value}" for verdict in WORST_FIRST if counts[verdict]]
-    return f"{', '.join(parts)}, of {counted(total, 'drill')}"
+    return f"{', '.join(parts)}, out of {counted(total, 'drill')}"
 
 
 def is_write(path: PathStatistics) -> bool:
@@ -188,7 +188,7 @@ def describe_recovery(drill: DrillRecord) -> str:
 def describe_old_leader(drill: DrillRecord) -> str:
     """Describe how long the old leader kept acknowledging writes after the fault."""
     if drill.old_leader_acked_s is None:
-        return "not watched"
+        return "not monitored"
     if drill.old_leader_acked_s <= 0:
         return "acknowledged nothing after the fault"
     return f"acknowledged writes for {format_duration(drill.old_leader_acked_s)} after the fault"

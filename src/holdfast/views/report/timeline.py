@@ -83,7 +83,9 @@ def draw_timeline(drill: DrillRecord, id_prefix: str) -> str:
 
 def _describe_timeline(drill: DrillRecord) -> str:
     faults = "; ".join(f"{fault.title}, {describe_period(fault)}" for fault in drill.faults)
-    return f"{faults or 'no fault'}. {'; '.join(map(_describe_gap, drill.paths))}. The table below says the same."
+    return (
+        f"{faults or 'no fault'}. {'; '.join(map(_describe_gap, drill.paths))}. The same data is in the table below."
+    )
 
 
 def _describe_gap(statistics: PathStatistics) -> str:
@@ -112,7 +114,7 @@ def _draw_caption(box: Box, caption: str, inside_class: str, outside_class: str)
 
 def _draw_fault(fault: InjectedFault, time_scale: TimeScale, y: float) -> str:
     box = time_scale.box(fault.from_s, fault.to_s, y, _FAULT_BAR_HEIGHT)
-    caveat = "" if fault.is_confirmed else " (without evidence)"
+    caveat = "" if fault.is_confirmed else " (effect not confirmed)"
     label = truncate(f"{fault.fault}: {format_list(fault.hosts, limit=4)}{caveat}", _MAX_FAULT_CAPTION_CHARS)
     bar = rect(box, "fault" if fault.is_confirmed else "fault blunt", radius=3)
     caption = _draw_caption(box, label, "on-fault" if fault.is_confirmed else "note", "note")

@@ -210,7 +210,7 @@ def dry_run(settings: AnnouncerSettings) -> str:
 
 
 def main(subcommand: str, settings_file: str) -> int:
-    """Run the subcommand ``subcommand``. Return 1 if systemd must start it again."""
+    """Run ``subcommand`` and return the exit code, which is 1 if systemd must start the program again."""
     settings = records.read(AnnouncerSettings, Path(settings_file))
     Path(settings.state_dir).mkdir(mode=0o700, exist_ok=True)
     if subcommand == "announce":

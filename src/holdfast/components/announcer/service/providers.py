@@ -105,7 +105,7 @@ class Hetzner(Api):
         """Return whether the move is complete."""
         action = self.call(f"/v1/actions/{self.action_id}")["action"]
         if action["status"] == "error":
-            raise HostError(f"Hetzner gave up the move: {action['error']['message']}")
+            raise HostError(f"Hetzner failed to move the address: {action['error']['message']}")
         return bool(action["status"] == "success")
 
 
@@ -128,7 +128,7 @@ class DigitalOcean(Api):
         """Return whether the move is complete."""
         status = self.call(f"/v2/reserved_ips/{self.address}/actions/{self.action_id}")["action"]["status"]
         if status == "errored":
-            raise HostError("DigitalOcean gave up the move")
+            raise HostError("DigitalOcean failed to move the address")
         return bool(status == "completed")
 
 

@@ -1,4 +1,4 @@
-"""Make `.htaccess` files work as they did at a hosting provider. Runs at a site's start, as the site's user.
+"""Make `.htaccess` files work as they did at a hosting provider. Runs as the site's user when the site starts.
 
 htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER…
 

@@ -65,7 +65,7 @@ def _port_of(address: str) -> int:
 def _read_php_queue(php_socket: str, units: Sequence[str]) -> int:
     """Return how many requests wait for a PHP worker of ``units``.
 
-    Every application has its own socket, but all have the same path. So the socket's process identifies the owner.
+    Every application has its own socket, but all have the same path. So sockets are told apart by their processes.
     """
     if not php_socket:
         return 0

@@ -18,7 +18,7 @@ from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, wait_until
 
-# The fence closes this long after the last renewal was requested, and so a second before the lease can expire.
+# The fence closes `DEADLINE_S` after the last renewal was requested, which is a second before the lease can expire.
 INSTANCE_LEASE_S, DEADLINE_S = 8, 7
 # For this long, only a preferred host may take a free lock: see `InstancePolicy.may_take`.
 SUCCESSOR_GRACE_S = 10.0

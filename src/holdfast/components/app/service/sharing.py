@@ -41,12 +41,13 @@ def check(local_folder: Path, shared_folder: Path) -> None:
         return
     if not os.access(local_folder.parent, os.W_OK):
         raise HostError(
-            f"{local_folder} cannot become a link: give {local_folder.parent} to the application's user (chown)"
+            f"{local_folder} cannot be replaced with a link to the shared folder: "
+            f"make the application's user the owner of {local_folder.parent} (chown)"
         )
     for path in walk(local_folder):
         if is_sqlite(path):
             raise HostError(
-                f"{path} is an SQLite database, which a shared folder would damage. Name its folder under "
+                f"{path} is an SQLite database, which a shared folder would damage. List its folder under "
                 "`local` too, or move the data into the cluster's database"
             )
 
@@ -116,7 +117,8 @@ def copy_tree(local_folder: Path, shared_folder: Path, old_copy: Path) -> str:
         relative_path = path.relative_to(local_folder)
         if not copy_entry(path, shared_folder / relative_path):
             differing.append(relative_path)
-    report = f"{local_folder} is shared now. This host's files are also in {old_copy}: delete that after checking."
+    report = f"{local_folder} is shared now. This host's original files are in {old_copy}."
+    report += " Delete them once you have checked the shared folder."
     if differing:
         report += f" Other hosts had a different version of {len(differing)} of the files, such as {differing[0]}."
         report += " The shared folder has the newer version of each."

@@ -124,7 +124,7 @@ def kill_units(settings: GuardSettings, policy: LockPolicy) -> None:
 
 
 def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
-    """Return the units of the overdue jobs, and record which jobs died with their host.
+    """Return the units of the overdue jobs, and record which jobs were running on a host when it failed.
 
     A job is overdue if its time came while no host held the lease, or if a restart interrupted it. In a job's
     record, the key ``due`` holds the time from which the next start is calculated.

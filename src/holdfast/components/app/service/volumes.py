@@ -42,8 +42,8 @@ def refuse_unnamed_volumes(settings: VolumeSettings, image_volumes: set[str]) ->
         kinds = json.dumps(settings.kinds | dict.fromkeys(unnamed_paths, "shared")).replace('"', "")
         raise HostError(
             f"the image declares VOLUME {json.dumps(unnamed_paths)}, and every restart would erase the files there.\n"
-            f"Write this into the layer {settings.application}, with `local` for files that each host has for "
-            f"itself, and `temporary` for files that may be erased:\n  volumes: {kinds}"
+            f"Set this option in the layer {settings.application}. Change `shared` to `local` if each host keeps its "
+            f"own files, or to `temporary` if the files may be erased:\n  volumes: {kinds}"
         )
 
 
@@ -81,7 +81,7 @@ def refuse_erasing(settings: VolumeSettings, anonymous_volumes: dict[str, Path])
         )
         raise HostError(
             f"the running container has files in {path!a}, and a restart would erase them. Save them now on this "
-            f"host; later changes are lost:\n  {save_command}{describe_reuse(settings, path, copy)}"
+            f"host (changes made after that will be lost):\n  {save_command}{describe_reuse(settings, path, copy)}"
         )
 
 
@@ -108,9 +108,10 @@ def refuse_hiding(settings: VolumeSettings) -> None:
     for path, directory, folder in find_hidden_files(settings):
         copy = folder.parent / SET_ASIDE_FOLDER / folder_name(settings.application, path)
         raise HostError(
-            f"the container would no longer see its files of {path}, which are in {directory}. Undo the change of "
-            f"`volumes`, or stop the application on every host (systemctl stop {settings.container}) and set them "
-            f"aside:\n  install -d -m 700 {copy.parent} && mv -T --backup=numbered {directory} {copy} && sync"
+            f"the container would no longer see its files at {path}, which are stored in {directory}. Undo the "
+            f"change to `volumes`, or stop the application on every host (systemctl stop {settings.container}) and "
+            "set the files aside:\n"
+            f"  install -d -m 700 {copy.parent} && mv -T --backup=numbered {directory} {copy} && sync"
             f"{describe_reuse(settings, path, copy)}"
         )
 
@@ -164,7 +165,7 @@ def find_sqlite(contents: Path) -> Path | None:
 
 
 def report_sqlite(settings: VolumeSettings) -> None:
-    """Search each shared volume for an SQLite database, and write their paths in the container to the report file."""
+    """Report the first SQLite database found in each shared volume, by its path in the container."""
     paths = []
     for volume, folder in settings.folders.items():
         if settings.kinds[volume] == "shared" and (database := find_sqlite(Path(folder, CONTENTS))):

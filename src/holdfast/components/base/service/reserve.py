@@ -123,9 +123,9 @@ def describe_due_actions(paths: Sequence[Path]) -> str:
         match due_action(total_mib, free_mib, path.exists()):
             case "release":
                 usage = describe_usage(mount_point, total_mib)
-                detail = f"most is in {usage}; " if usage else ""
+                detail = f"most space is used by {usage}; " if usage else ""
                 messages.append(
-                    f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; {detail}remove something"
+                    f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; {detail}free up space"
                 )
             case "make":
                 messages.append(
@@ -138,7 +138,7 @@ def describe_disks(paths: Sequence[Path]) -> str:
     """Return a line for each disk: how much is left, and what takes most of it."""
     return "\n".join(
         f"{mount_point}: {free_mib} of {total_mib} MB left; "
-        f"most is in {describe_usage(mount_point, total_mib - free_mib) or 'an unknown place'}"
+        f"most space is used by {describe_usage(mount_point, total_mib - free_mib) or 'unidentified files'}"
         for mount_point, total_mib, free_mib in map(measure_disk, paths)
     )
 

@@ -43,7 +43,7 @@ def find_host_outages(curves: Iterable[Curve], step_s: float) -> Iterator[Event]
                 yield start_s, f"{labels['host']} did not answer for {format_outage_duration(downtime_s)}"
                 start_s = downtime_s = 0.0
         if start_s:
-            yield start_s, f"{labels['host']} did not answer for {format_outage_duration(downtime_s)} until now"
+            yield start_s, f"{labels['host']} has not answered for {format_outage_duration(downtime_s)}"
 
 
 def deduplicate_actions(actions: Iterable[Event]) -> Iterator[Event]:

@@ -26,7 +26,7 @@ _NAME = re.compile(r"(\w[\w-]*\.)+", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class TxtRecord:
-    """A TXT record that the authority will look for."""
+    """A TXT record that the certificate authority will look for."""
 
     name: str
     value: str

@@ -103,7 +103,7 @@ def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelec
 
 
 def _order_with_fallback(settings: AcmeSettings, orders: tuple[Names, ...]) -> str:
-    """Try the first order, then the second. Returns why the first was refused, or "". Raises HostError."""
+    """Try the first order, and the second if it fails. Returns the first one's error, or "". Raises HostError."""
     try:
         authority.order_certificate(settings, orders[0])
     except HostError as error:

@@ -24,7 +24,7 @@ from holdfast.host.notify import notify
 from holdfast.model.stored_keys import stored_keys
 
 TIMEOUT_S = 2.0
-# The key under a lock's prefix that names the holder and carries the lease.
+# The key under a lock's prefix whose value names the holder. The lock's lease is attached to this key.
 HOLDER_KEY = "host"
 # These limits keep a client from filling etcd, which would prevent failover. etcd keeps up to two hours of history,
 # so with these limits a host can store at most 40 MB through each broker.

@@ -96,7 +96,7 @@ def quarantine_if_damaged(cluster: Cluster, data_dir: Path) -> None:
     if has_wal(data_dir) and not is_damaged(journal):
         return
     if cluster.list_members() is None:
-        print(f"{data_dir} is damaged; kept in use, as the other members have no quorum")
+        print(f"{data_dir} is damaged, but stays in use because the other members have no quorum")
         return
     quarantine_path = quarantine.move_in(data_dir, quarantine.default_path(data_dir))
     print(f"{data_dir} is damaged: put aside as {quarantine_path}")
@@ -111,7 +111,7 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     action, local_entry = decide_start_action(members, peer_url)
     if action == "start":
         return
-    print(f"this member has no data, but {url} is in a cluster: {action} {name}")
+    print(f"this member has no data, but {url} is in a cluster; start action for {name}: {action}")
     if action == "replace":
         cluster.send_request(url, "/cluster/member/remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):

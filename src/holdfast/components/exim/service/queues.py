@@ -31,7 +31,7 @@ USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
 RELAY_ADDRESS, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
 COMMAND_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
 LOG_MAX_BYTES = 8192
-# Exim's options for acting on messages. The further option -qGNAME selects the queue NAME.
+# Exim's options for acting on messages. They are combined with -qGNAME, which selects the queue NAME.
 DELIVER, MOVE_TO_QUEUE, PRINT, REMOVE, THAW = "-M", "-MG", "-Mvc", "-Mrm", "-Mt"
 # Matches a failure in a message's log, and captures the error from the mail service or the system.
 _FAILURE = re.compile(r" R=\w+ .*?: (?!retry time not reached)(.*)")

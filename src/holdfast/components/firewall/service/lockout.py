@@ -123,7 +123,7 @@ def notify(settings: LockoutSettings) -> None:
             return
         answers, _ = peers.query_peers(deadlines, partial(contact_host, settings))
         for address in answers:
-            print(f"{address} has been told that it was given up", flush=True)
+            print(f"{address} has been told that it was given up as lost", flush=True)
             del deadlines[address]
 
 
@@ -139,7 +139,7 @@ def main(verb: str) -> None:
         with suppress(*peers.PEER_ERRORS):
             is_lost = check_revoked(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
     if is_lost:
-        lock_out(settings, "this host was given up")
+        lock_out(settings, "this host was given up as lost")
     elif verb == "check" and has_successor(settings):
         lock_out(settings, "this host is a snapshot from when it was the cluster's only host")
 

@@ -28,7 +28,7 @@ def running_clusters(member_states: States) -> set[str]:
 
 
 def has_ended(joined_clusters: set[str], member_states: States) -> bool:
-    """Return whether no server runs any of the ``joined_clusters`` any more.
+    """Return whether all servers have left the ``joined_clusters``, or have lost their quorum.
 
     If no server answers, the result is False, because it may be this host that is cut off.
     """
@@ -43,7 +43,7 @@ def explain_missing_vote(host: str, member_states: States) -> str:
         return ""
     if running_clusters(member_states):
         return "has not joined the cluster yet"
-    return "waits until a server runs the cluster"
+    return "is waiting for a database server to start the cluster"
 
 
 def main(facts: GaleraFacts, state_file: Path) -> None:
@@ -58,7 +58,7 @@ def main(facts: GaleraFacts, state_file: Path) -> None:
     with commands.spawn(GARBD, FOREVER, stdout=None, stderr=None) as garbd:
         holds_within(lambda: garbd.poll() is not None or has_ended(joined_clusters, poll_members()), FOREVER, POLL_S)
         if garbd.poll() is None:
-            print("no server runs the cluster any more", flush=True)
+            print("no database server is active in the cluster any more: stopping the arbitrator", flush=True)
             garbd.terminate()
             holds_within(lambda: garbd.poll() is not None, STOP_TIMEOUT_S)
 

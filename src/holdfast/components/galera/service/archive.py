@@ -99,7 +99,7 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
     # full backup would slow that member down, so the backup waits for the usual archiver, even if it becomes overdue.
     is_source = bool(repositories) and is_backup_source(facts, state)
-    # A corrupt member does not leave its failed backup to another member: it reports the failure until it is rebuilt.
+    # A corrupt member reports its failed backup until it is rebuilt, even if another member now makes the backups.
     is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
     last_run = read_progress().last_run
     failures = unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
@@ -258,7 +258,7 @@ def back_up_now(facts: GaleraFacts) -> None:
     """
     if not holds_within(lambda: fetch_state(facts, facts.host).role, SST_TIMEOUT_S, 1.0):
         reason = fetch_state(facts, facts.host).reason or "it does not answer"
-        raise HostError(f"the database on this host does not serve: {reason}")
+        raise HostError(f"the database on this host is not serving clients: {reason}")
     if failures := back_up(facts):
         raise HostError("; ".join(f"{repository}: {reason}" for repository, reason in failures.items()))
 

@@ -1,4 +1,4 @@
-"""List this host's binlog files, and replay one.
+"""List this host's binlog files, find the last DROP in them, or replay one.
 
 galera-tool binlog_files FACTS files                     list the files, as JSON
 galera-tool binlog_files FACTS drop                      print the last DROP or TRUNCATE, as JSON
@@ -35,8 +35,8 @@ HEAD_BYTES = 1 << 16
 LOADING_TABLE = "holdfast_loading"
 # Holdfast's own objects. Dropping them loses no user data.
 INTERNAL_OBJECTS = ("holdfast.", LOADING_TABLE, REPLICATION_ACCOUNT)
-# Matches a drop in the temporary databases of an import. It cannot match an application's database, whose name never
-# contains a "-".
+# Matches a DROP of, or in, an import's temporary databases. It cannot match an application's database, whose name
+# never contains a "-".
 _IMPORT_DROP = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
 # The limit is long, because a single transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0

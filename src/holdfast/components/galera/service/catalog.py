@@ -35,7 +35,7 @@ class NoBackupError(HostError):
 class CatalogEntry:
     """A full backup or a binlog file in a repository. Times are Unix times.
 
-    - ``started_at``, ``ended_at``: the times of the upload. The entry includes all commits before ``started_at``.
+    - ``started_at``, ``ended_at``: when the upload began and ended. The entry has all commits before ``started_at``.
     - ``is_full``: it is a full backup, not a binlog file.
     - ``after_number``: the last transaction before the binlog file, or before the backup began.
     - ``last_number``: the last transaction in the binlog file.
@@ -160,7 +160,7 @@ def restorable_until(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> flo
 
 
 def has_gap_after(catalog: Sequence[CatalogEntry], base: CatalogEntry) -> bool:
-    """Return whether the binlog after a backup has a gap that is followed by later entries."""
+    """Return whether the binlog after a backup has a gap: the catalog has later entries that it does not reach."""
     last_reachable = last_reachable_transaction(catalog, base)
     return any(entry.history == base.history and entry.after_number > last_reachable for entry in catalog)
 

@@ -1,7 +1,7 @@
 """Make tables safe for Galera: galera-tool convert FACTS [--drop-old [--force]], on the writer.
 
 Each table that is not InnoDB, or has no primary key, is copied into a new one. ALTER TABLE alone would not be
-enough. Each member would convert its own rows and number them in its own order, so the members would diverge.
+enough: each member would convert its own rows and number them in its own order, so the members would diverge.
 
 All writes wait while a table is altered, and the table is missing while its rows are copied. If the conversion is
 interrupted, the same command resumes it.
@@ -198,7 +198,7 @@ def convert(facts: GaleraFacts, session: Session) -> bool:
     unfinished, failure_count = find_unfinished(session), 0
     for name, state in fetch_states(facts, facts.other_members).items():
         for table_name in state.tables.unreplicated:
-            print(f"{table_name} is not replicated: its rows on {name} are not copied, and stay in {OLD_PREFIX}*")
+            print(f"{table_name} is not replicated: its rows on {name} will stay in {OLD_PREFIX}*, unconverted")
     unsafe_tables = [(schema, name) for schema, name, *_ in find_unsafe_tables(session)]
     for database, table in (*unfinished, *unsafe_tables):
         try:
@@ -240,7 +240,7 @@ def main(facts: GaleraFacts, *args: str) -> None:
         sys.exit(__doc__)
     if (state := fetch_state(facts, facts.host)).role != WRITER:
         raise HostError(
-            f"run this on the writer ({state.writer or 'there is none'}), whose rows the applications see"
+            f"run this on the writer ({state.writer or 'there is none'}): it has the rows that the applications see"
         )
     with closing(Session()) as session:
         succeeded = drop_old(session, force="--force" in args) if args else convert(facts, session)

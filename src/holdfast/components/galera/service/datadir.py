@@ -41,7 +41,7 @@ def has_databases(data_dir: Path) -> bool:
 
 
 def list_quarantines(data_dir: Path) -> tuple[str, ...]:
-    """Return the quarantines that are not empty.
+    """Return the quarantine folders that are not empty.
 
     There are two. One keeps the data replaced by state transfers. The other keeps the writes that only this site
     had when it was declared lost.

@@ -64,7 +64,7 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, MemberS
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORING]:
         return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:
-        return Decision("join", f"{', '.join(running)} runs the cluster")
+        return Decision("join", f"the cluster is running on {', '.join(running)}")
     ready = {name: answers[name] for name in names if name in answers and answers[name].phase == READY}
     last_primary = find_last_primary(ready)
     if not last_primary and (missing := describe_missing(names, answers)):

@@ -123,7 +123,7 @@ def list_logins(privileges: Mapping[str, Any]) -> set[str]:
 
 
 def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> Iterator[str]:
-    """Describe each user, role, login and grant that the design lacks. Raises HostError, ValueError."""
+    """Describe each user, role, login and grant that is not in the design. Raises HostError, ValueError."""
     logins = {account: list_logins(json.loads(privileges)) for account, privileges in session.rows(_ACCOUNTS_QUERY)}
     grants = {account: set[str]() for account in logins}
     for account, grant in session.rows(_GRANTS_QUERY):
@@ -137,7 +137,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
             continue
         allowed_logins, allowed_grants = allowed
         if allowed_logins is not None and logins.get(account, set()) - allowed_logins:
-            yield f"{account} has another password or login method"
+            yield f"{account} has an unexpected password or login method"
         if account not in _ADMINISTRATORS and (extra := sorted(grants[account] - allowed_grants - {"USAGE"})):
             yield f"{account} was granted {', '.join(extra[:3])}{' and more' if len(extra) > 3 else ''}"
 
@@ -185,7 +185,7 @@ def main(facts: GaleraFacts, session: Session, action: str) -> None:
             f"wsrep_provider_options = '{name}={expected}'" if name in _QUORUM_OPTIONS else f"{name} = {value}"
         )
         session.query(f"SET GLOBAL {assignment}", timeout_s=30.0)
-        print(f"{name} was {actual}, and is {expected} again")
+        print(f"{name} was reset from {actual} to {expected}")
 
 
 if __name__ == "__main__":

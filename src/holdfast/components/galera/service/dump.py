@@ -19,7 +19,7 @@ from .store import read_catalog
 
 
 def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
-    """Recover a copy, and print a dump of one of its databases, without events. Raises HostError."""
+    """Recover a copy, and print a dump of one of its databases, without scheduled events. Raises HostError."""
     catalog, _ = read_catalog(facts, target.folder)
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
     # Standard output is reserved for the dump, so progress messages go to standard error.

@@ -156,7 +156,7 @@ class MembershipRecord:
 @stored_keys(lost_members="without")
 @dataclass(frozen=True, slots=True)
 class ForcedBootstrap:
-    """The members that an operator has declared lost. This applies only to the server's current start."""
+    """The members that an operator has declared lost. The declaration is forgotten when the server restarts."""
 
     lost_members: frozenset[str] = frozenset()
 

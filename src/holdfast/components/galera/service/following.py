@@ -132,7 +132,7 @@ class GaleraFollower:
             self._set_write_access(pair.target, is_allowed=True)
 
     def stop(self, *, keep_data: bool) -> None:
-        """End the import, and let the application write. The state row stays, to keep late calls from copying."""
+        """End the import, and let the application write. The state row stays, so no later call starts a copy."""
         self._end_copy()
         with self._open() as pair:
             row = StateRow(pair.target, self._job.token)
@@ -154,7 +154,7 @@ class GaleraFollower:
             try:
                 yield DatabasePair(self._job, source, target)
             except (DumpError, ValueError, LookupError) as error:
-                raise HostError(f"an answer of a database server cannot be used: {error}") from error
+                raise HostError(f"unexpected response from a database server: {error}") from error
 
     def _open_local(self) -> Session:
         return Session(self._job.settings["socket"], server_user=self._job.settings["user"])
@@ -168,7 +168,7 @@ class GaleraFollower:
 
     def _describe_new_drift(self, target: Session, row: StateRow) -> list[str]:
         changes = (change for change in self._find_drift(target) if change not in row.state.known_drift)
-        return [f"undo this change in the cluster, which the binlog may have made: {change}" for change in changes]
+        return [f"undo this account change, which may have come from the old server: {change}" for change in changes]
 
     def _set_write_access(self, target: Session, *, is_allowed: bool) -> None:
         """Grant or revoke the application's write privileges. Some applications write even during a health check."""
@@ -184,7 +184,7 @@ class GaleraFollower:
     def _continue_copy(self, reason: str) -> FollowState:
         """Copy for `REPORT_INTERVAL_S`, and return the progress. ``reason`` is why the last copy was discarded."""
         copy = self._running_copy or self._copy()
-        # If the copy raises an error, it stays forgotten, and the next call starts a new copy.
+        # Clear the attribute first, so that the next call starts a new copy if this one raises an error.
         self._running_copy = None
         deadline_s = time.monotonic() + REPORT_INTERVAL_S
         for progress in copy:
@@ -221,7 +221,7 @@ class GaleraFollower:
         source_replica.disconnect(target)
         row.commit(replace(row.state, file="", replica="", reason=reason))
         if reason:
-            print(f"the database is copied again: {reason}", flush=True)
+            print(f"copying the database again: {reason}", flush=True)
 
     def _replicate(self, target: Session, row: StateRow) -> None:
         """Make this member the replica, or discard a copy that cannot be continued."""
@@ -247,8 +247,8 @@ class GaleraFollower:
         if row.state.is_copied and not row.state.has_ended:
             self._replicate(pair.target, row)
         if not row.state.is_copied or row.state.has_ended:
-            explanation = f" again: {row.state.reason}" if row.state.reason else ""
-            raise HostError(f"the database is not yet copied{explanation}")
+            explanation = f"; copying again because {row.state.reason}" if row.state.reason else ""
+            raise HostError(f"the database has not been copied yet{explanation}")
         source_replica.wait_for_position(pair.target, pair.source.read_end_position(), timeout_s)
         return row
 

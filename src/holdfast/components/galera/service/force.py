@@ -28,11 +28,11 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
         print(f"{name} {state.phase}: position {state.position if state.cluster else 'unknown'}")
     local_state = member_states.get(facts.host, MemberState())
     if local_state.phase != READY and local_state.reason != NO_QUORUM:
-        sys.exit("this member does not wait for others: there is nothing to force")
+        sys.exit("this member is not waiting for other members: there is nothing to force")
     if not silent_hosts:
         sys.exit("every member answers: there is nothing to force")
     if running_hosts := [name for name, state in member_states.items() if state.phase == RUNS]:
-        sys.exit(f"{', '.join(running_hosts)} runs the cluster: there is nothing to force")
+        sys.exit(f"the cluster is running on {', '.join(running_hosts)}: there is nothing to force")
     last_seen = read_membership_record(facts).last_seen
     current_states = ignore_obsolete_data(member_states)
     others_have_data = not all(state.is_empty for state in current_states.values())
@@ -46,12 +46,14 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
         # Other members without a quorum restart by themselves once this member is waiting to start.
         kill_server(server_pid(), NO_QUORUM)
         if not holds_within(lambda: fetch_state(facts, facts.host).phase == READY, RESTART_TIMEOUT_S, 0.5):
-            sys.exit("the server is still recovering its data: run this again when it waits for the others")
+            sys.exit(
+                "the server is still recovering its data: run this again once it is waiting for the other members"
+            )
     records.write(FORCED_BOOTSTRAP_FILE, ForcedBootstrap(frozenset(silent_hosts)))
     time.sleep(2)
-    print("the remaining member with the newest data bootstraps the cluster.")
+    print("the remaining member with the newest data will now bootstrap the cluster.")
     print(
-        f"Start {', '.join(silent_hosts)} only while that cluster runs. "
+        f"Start {', '.join(silent_hosts)} only while that cluster is running. "
         "Otherwise the old data could come back into use."
     )
 

@@ -1,6 +1,7 @@
 """Manage the account that loads a dump: galera-tool import_account FACTS create|drop NAME
 
-The account works only on this member, in the database of the same name. `create` reads the password from stdin.
+The account can log in only on this member, and can use only the database that has the account's name. `create` reads
+the password from stdin.
 
 A trial loads a dump only to test it, so the dump must not change any other database. Other members apply replicated
 statements without checking privileges, so a trial must not be replicated. Its database therefore has a procedure that

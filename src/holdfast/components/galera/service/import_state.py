@@ -23,7 +23,8 @@ _TAKEOVER_QUERY = f"""SELECT JSON_VALUE(state, '$.takeover_number') FROM {TABLE}
 class ImportState:
     """The state of an import.
 
-    - ``revision``: counts the changes of the row. A former writer stops when it finds an unexpected revision.
+    - ``revision``: counts the changes of the row. A member that finds an unexpected revision stops, because another
+      member has taken over the import.
     - ``known_drift``: the unexpected accounts and grants that already existed before the import began.
     - ``file``, ``offset``, ``gtids``: the position of the copied snapshot in the old server's binlog.
     - ``stale_gtids``: the cluster's GTID position at the end of the copy. Replication must not resume from these
@@ -93,7 +94,9 @@ class StateRow:
 
 
 def read_import_takeover() -> int:
-    """Return the first transaction after the latest live import; 0 if there was none, or if the server is down.
+    """Return the number of the first transaction after the latest live import.
+
+    Returns 0 if there was no import, or if the server is down.
 
     Replicated transactions keep the old server's GTIDs, and a recovery skips such transactions. So the binlog before
     the returned number is useless for a recovery.

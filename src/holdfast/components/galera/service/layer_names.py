@@ -2,8 +2,8 @@
 
 LIBRARY = "/usr/local/lib/holdfast"
 TOOL = f"{LIBRARY}/galera-tool"
-# The distance between the GTID domains of two sites. Each member uses one of the numbers in between as the domain of
-# its own unreplicated changes.
+# The GTID domain IDs of two sites differ by this much. Each member uses one of the IDs in between for its own
+# unreplicated changes.
 DOMAINS_PER_SITE = 100
 
 
@@ -55,7 +55,7 @@ class GaleraNames:
         # The outcome of seeding (filling an empty database from its backups), which the next `holdfast apply` prints.
         self.seed_message_file = f"{self.archive_state}/seeded"
 
-        # The folders below /run of the server, of the arbitrator and of the seeding.
+        # The runtime folders (below /run) of the server, the arbitrator and the seeding unit.
         self.runtime_name = self.user if layer else "mysqld"
         self.arbitrator_runtime_name, self.seed_runtime_name = f"galera-arbitrator{suffix}", f"galera-seed{suffix}"
         self.runtime = f"/run/{self.runtime_name}"

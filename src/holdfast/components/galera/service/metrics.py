@@ -38,6 +38,9 @@ METRICS_QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), 
 
 
 def render_metrics(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
-    """Return the metrics page. ``lines`` are the rows of `METRICS_QUERY`, or empty if the server does not answer."""
+    """Return the metrics page. ``lines`` are the rows of `METRICS_QUERY`, or empty if the server does not answer.
+
+    ``serves`` is whether the member is the writer or a replica, and ``writes`` whether it is the writer.
+    """
     role_lines = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
     return "\n".join((*role_lines, *lines))

@@ -35,7 +35,7 @@ def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, t
     with temporary_copy(facts, "part", target, catalog) as copy_socket:
         matches = find_matching_databases(copy_socket, database, table)
         if not matches:
-            raise HostError(f"{table or database} was not found at the recovery target")
+            raise HostError(f"{table or database} was not found in the data as of the recovery target")
         if len(matches) > 1:
             raise HostError(f"{table or database} was found in {', '.join(matches)}: choose one with --database")
         print(restore_table(copy_socket, matches[0], table) if table else restore_database(copy_socket, matches[0]))
@@ -49,7 +49,7 @@ def restore_database(copy_socket: Path, database: str) -> str:
         remedy = "save what was written to it since then, drop it, and restore it again with --to"
         raise HostError(f"{database} is incomplete, because a restore was interrupted: {remedy}")
     if has_tables(database):
-        raise HostError(f"there is a database {database} with tables: nothing was changed")
+        raise HostError(f"database {database} already exists and has tables: nothing was changed")
     run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     run_sql(LIVE_SOCKET, f"CREATE TABLE {identifier(database, INCOMPLETE_MARKER)} (id INT PRIMARY KEY)")
     load(copy_socket, database)

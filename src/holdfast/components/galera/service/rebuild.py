@@ -11,9 +11,9 @@ from .store import run_as_server_user
 
 
 def require_donor(facts: GaleraFacts) -> None:
-    """Raise HostError unless another member serves and has no known damage."""
+    """Raise HostError unless another member is in service and has no known damage."""
     if not any(state.role and not state.damage for state in fetch_states(facts, facts.other_members).values()):
-        raise HostError("no other member serves an intact copy, so this member keeps its data")
+        raise HostError("no other member can supply an intact copy, so this member keeps its data")
 
 
 def main(facts: GaleraFacts) -> None:

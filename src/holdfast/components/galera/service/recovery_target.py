@@ -55,7 +55,7 @@ def list_choices(facts: GaleraFacts, request: str) -> list[Restore]:
 
 
 def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) -> str:
-    """Return the UUID of the cluster's current history, which is its life since the last restore. Raises HostError.
+    """Return the UUID of the cluster's current history (the period since the last restore). Raises HostError.
 
     A restore must mark this history as ended, so that no member can bootstrap the cluster with the old data. If the
     members' states do not identify the history, it is taken from the backups.

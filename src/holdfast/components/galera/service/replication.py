@@ -1,4 +1,4 @@
-"""MariaDB's asynchronous replication from the other site, and the dump with which it begins."""
+"""MariaDB's asynchronous replication from the other site, and the initial dump that it starts from."""
 
 import gzip
 import json
@@ -91,7 +91,7 @@ class ReplicationSource:
         with self.session() as session:
             if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
                 raise HostError(
-                    f"{unsafe[0]} at the other site cannot be copied until it is converted: see holdfast status there"
+                    f"{unsafe[0]} at the other site cannot be copied: it must use InnoDB and have a primary key"
                 )
             databases = [name for name in session.query(_DATABASES_QUERY, TIMEOUT_S) if name not in LOCAL_DATABASES]
             return tuple(
@@ -121,7 +121,7 @@ def last_number_in_position(position: str, domain: int) -> int:
 
 
 def read_last_logged_number(session: Session, domain: int) -> int:
-    """Return the last transaction of a domain in this member's binlog."""
+    """Return the number of a domain's last transaction in this member's binlog."""
     return last_number_in_position(session.query("SELECT @@gtid_binlog_pos")[0], domain)
 
 

@@ -173,12 +173,12 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
     """Bootstrap the cluster with the restored data; roll back if the server does not start. Raises HostError."""
     if read_phase(job) == RESTORING:
         if running_members := describe_running_members(facts):
-            raise HostError(f"{running_members} still serves: run the same command again")
+            raise HostError(f"the database is still running on {running_members}: run the same command again")
         put_in_place(facts, job)
         record_phase(job, RESTORED)
         start_server()
     if not holds_within(lambda: fetch_state(facts, facts.host).role, START_TIMEOUT_S, 0.5):
-        raise HostError(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
+        raise HostError(f"the restored database did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Set the current passwords, which may have changed since the recovery target.
     run_as_server_user(*NAMES.tool_argv("accounts", "apply"))
     is_binlog_unarchived = any(

@@ -15,7 +15,7 @@ T = TypeVar("T")
 JOURNAL_FILE = Path(NAMES.archive_state, "restore.json")
 # In a restore, the member that stops last archives its binlog. That member then records the `Restore` in this file.
 ARCHIVED_BINLOG_FILE = Path(NAMES.archive_state, "handed-over.json")
-# The `Restore.planned_at` of a restore that could not back up the old data first.
+# If a restore could not back up the old data first, this file holds its `Restore.planned_at`.
 NO_UNDO_BACKUP_FILE = Path(NAMES.archive_state, "unsaved.json")
 # The histories that were ended by a restore on this host. A history is a cluster's life from one restore to the next,
 # and is identified by the cluster's UUID.

@@ -1,6 +1,6 @@
 """The restore test: galera-tool restore_test FACTS weekly|now
 
-weekly  restore a backup beside the database, read all of it, and remove it. Only replicas do this, if there are any
+weekly  restore a backup beside the database, read all of it, and remove it. A leader with replicas skips this
 now     start the unit of the weekly test, so that its resource limits apply, and print the result
 """
 
@@ -58,7 +58,10 @@ def run_restore_test(facts: GaleraFacts) -> None:
 
 
 def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
-    """Restore a repository's newest state, read all of it, and return a summary. Raises HostError."""
+    """Restore a repository's newest state, read all of it, and return a summary. Raises HostError.
+
+    ``history`` is the cluster UUID of the running database.
+    """
     if not history:
         raise HostError("the database does not run on this host")
     last_committed = read_last_transaction()

@@ -59,7 +59,7 @@ class ReplayError(HostError):
 
     def __init__(self, number: int, started_at: float, reason: str) -> None:
         super().__init__(
-            f"transaction {number} of {format_utc_second(started_at)} cannot be replayed ({reason}); "
+            f"transaction {number} (at {format_utc_second(started_at)}) cannot be replayed ({reason}); "
             "all earlier transactions can be restored"
         )
         self.number = number
@@ -77,7 +77,7 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
     """
     base = choose_base_backup(catalog, target)
     if base.fault:
-        print(f"backup {base.id} {base.fault}, but is used, as no clean one leads to the recovery target", flush=True)
+        print(f"backup {base.id} {base.fault}; using it anyway: no clean backup can reach the target", flush=True)
     download(facts, base, "mbstream", "--extract", "--directory", str(folder), folder=target.folder)
     run_as_server_user("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
     number = read_position(facts, folder)
@@ -97,7 +97,7 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
         remedy = (
             f"choose {format_utc_second(restorable_until(catalog, base))} or earlier, or a time after the next backup"
         )
-        raise HostError(f"binlog is missing before the recovery target: {remedy}")
+        raise HostError(f"part of the binlog before the recovery target is missing: {remedy}")
     return number
 
 

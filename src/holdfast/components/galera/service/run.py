@@ -169,8 +169,9 @@ def count_failed_starts(previous: MemberState, now_s: float) -> int:
 def describe_start(failed_starts: int) -> str:
     """Describe a server that does not answer yet, given how many of its starts have failed in a row."""
     if failed_starts < MAX_FAILED_STARTS:
+        # `readings.py` recognizes this state by the first word, also on members that run an older version.
         return "starts, and catches up with the other members"
-    return f"exits soon after each start, {failed_starts} times in a row now"
+    return f"has exited soon after starting, {failed_starts} times in a row"
 
 
 def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:

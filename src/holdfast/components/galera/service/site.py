@@ -88,7 +88,7 @@ class SiteMember:
     def write_heartbeat(self, previous: Heartbeat, term: int, *, final: bool = False) -> None:
         """Write the heartbeat that follows ``previous``.
 
-        The update changes the row's key. So replication stops with an error if it ever skips or repeats a heartbeat.
+        The update changes the row's key, so that replication fails if it ever skips or repeats a heartbeat.
         """
         heartbeat = Heartbeat(
             previous.number + 1, self.site, term, final, previous.origin or uuid4().hex, time.time()
@@ -197,7 +197,7 @@ def copy_other_site(member: SiteMember, host: str, writer_report: Report) -> Non
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     if heartbeat.origin not in ("", writer_report.details["origin"]):
         raise HostError(
-            "the other site has another database, perhaps an empty one: this site's data is left unchanged"
+            "the other site's database was created separately and may be empty: this site's data is left unchanged"
         )
     fetched_dump = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)

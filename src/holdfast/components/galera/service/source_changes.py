@@ -100,7 +100,7 @@ def settings_change(
         f"write {file}, with {', '.join(lines)}",
         (Command(("sh", "-c", apply_script), "\n".join(("[mysqld]", *lines, "")), timeout_s=RESTART_TIMEOUT_S),),
         (Command(("sh", "-c", undo_script), timeout_s=RESTART_TIMEOUT_S),),
-        f"{unit} restarts {when}: all sites on this server are without their database meanwhile",
+        f"{unit} restarts {when}: during a restart, no site on this server can reach its database",
     )
 
 
@@ -138,7 +138,7 @@ def fence_change(job: FollowJob) -> SourceChange:
     drop_database = f"SELECT 'DROP DATABASE {name};' FROM {name}.fence WHERE NOT is_closed"  # noqa: S608
     return SourceChange(
         f"create the database {name}. A cutover adds triggers that refuse writes to {job.source_database}, and locks "
-        "the accounts that serve only that database; both stay after a successful cutover",
+        "the accounts that serve only that database; the triggers and locks remain after a successful cutover",
         (sql_command(*create_flag, check.replace("PROCEDURE", "PROCEDURE IF NOT EXISTS")),),
         # The undo commands query the flag, so they first create it in case it is missing.
         (

@@ -31,7 +31,7 @@ VERSIONS = {"MariaDB": ((10, 4, 2), (12,)), "MySQL": ((8, 0, 29), (8, 1))}
 MIN_FREE_BYTES, MIN_RETENTION_S, MAX_LISTED_NAMES = 10**9, 6 * 3600, 10
 # The old server gets this server_id if its own equals the cluster's.
 OTHER_SERVER_ID = 1000001
-USE_A_DUMP = "close the site, and import a dump"
+USE_A_DUMP = "take the site offline and import a dump"
 # With these values the binlog has every change as complete, uncompressed rows. No server has all of the variables.
 _BINLOG_SETTINGS = {
     "binlog_format": "ROW",
@@ -55,12 +55,12 @@ _ROUTINES_AND_TRIGGERS = """SELECT ROUTINE_NAME, ROUTINE_DEFINITION
 _REFUSALS = {
     """SELECT CONCAT(TABLE_NAME, '.', COLUMN_NAME) FROM information_schema.COLUMNS
     WHERE TABLE_SCHEMA = {database} AND DATA_TYPE = 'json'""": Trap(
-        "MariaDB cannot apply the changes of MySQL's JSON columns",
+        "MariaDB cannot replicate changes to MySQL's JSON columns",
         f"change their type to LONGTEXT on the old server, or {USE_A_DUMP}",
     ),
     """SELECT TABLE_NAME FROM information_schema.TABLES
     WHERE TABLE_SCHEMA = {database} AND TABLE_TYPE = 'SYSTEM VERSIONED'""": Trap(
-        "the history of system-versioned tables cannot be followed", USE_A_DUMP
+        "the history of system-versioned tables cannot be replicated", USE_A_DUMP
     ),
     """SELECT TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
     WHERE CONSTRAINT_SCHEMA = {database} AND UNIQUE_CONSTRAINT_SCHEMA <> {database}""": Trap(
@@ -115,7 +115,7 @@ def examine(job: FollowJob, old: Shell, new: Shell) -> Examination:
     refusals = [*_check_cluster(job, new), *_check_server(job, old, variables), *_check_tables(job, old, tables)]
     oldest_version, first_unsupported_version = VERSIONS[product]
     if not oldest_version <= version < first_unsupported_version:
-        problem = "only MariaDB 10.4 to 11.8 and MySQL 8.0 (from 8.0.29) can be followed"
+        problem = "a live import supports only MariaDB 10.4 to 11.8 and MySQL 8.0 (from 8.0.29)"
         refusals.append(Trap(problem, USE_A_DUMP))
     (cluster_id,) = _query_cluster(job, new, "SELECT @@server_id")
     binlog_plan = tuple(_plan_binlog(job, old, variables, f"{product.lower()}.service", int(cluster_id)))
@@ -144,11 +144,11 @@ def _check_cluster(job: FollowJob, new: Shell) -> Iterator[Trap]:
     """Yield the properties of the cluster that prevent the import."""
     databases = set(_query_cluster(job, new, "SHOW DATABASES"))
     if REPLICATION_ACCOUNT in databases:
-        yield Trap("the cluster's second site would not get the followed changes", "add that site after the import")
+        yield Trap("the imported changes would not reach the cluster's second site", "add that site after the import")
     user_databases = {name for name in databases if not _SYSTEM_DATABASES.fullmatch(name)}
     if other_databases := {name for name in user_databases if name.partition("-")[0] != job.database}:
         yield Trap(
-            "the old server's binlog runs with all privileges, and the layer has other databases: "
+            "the old server's binlog is replayed with all privileges, and the layer has other databases: "
             f"{_format_names(other_databases)}",
             f"give the application a database layer of its own, or {USE_A_DUMP}",
         )
@@ -185,7 +185,7 @@ def _check_server(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> I
         yield Trap("the old database demands TLS", "turn require_secure_transport off: the import uses SSH")
     if job.database != job.source_database and [job.database] in query_rows(old, "SHOW DATABASES"):
         yield Trap(
-            f"the changes of the old server's database {job.database} would also reach the cluster's of that name",
+            f"the old server has another database, {job.database}, whose changes would also reach the imported one",
             f"rename the application's layer, or {USE_A_DUMP}",
         )
     if variables["lower_case_table_names"] != "0":
@@ -194,7 +194,7 @@ def _check_server(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> I
     is_replica = query_rows(old, "SHOW /*M! ALL SLAVES */ /*!80022 REPLICA */ STATUS")
     if is_replica or variables.get("wsrep_on") == "ON" or variables.get("group_replication_group_name"):
         yield Trap(
-            "the old server gets changes from other servers, which the fence would not stop",
+            "the old server gets changes from other servers, and the cutover cannot block those",
             f"import from the only server that takes writes, after it has stopped replicating, or {USE_A_DUMP}",
         )
     for _, _, included, excluded, *_ in query_rows(old, "SHOW MASTER STATUS"):
@@ -232,7 +232,7 @@ def _check_tables(job: FollowJob, old: Shell, tables: list[list[str]]) -> Iterat
 
 def _find_warnings(job: FollowJob, old: Shell, new: Shell, variables: Mapping[str, str]) -> Iterator[Trap]:
     yield Trap(
-        "the old server gets full control of the database layer, because its binlog runs with all privileges",
+        "the old server gets full control of the database layer, because its binlog is replayed with all privileges",
         f"if that server may have been hacked, {USE_A_DUMP}",
     )
     yield from _find_traps(job, old, _WARNINGS)
@@ -240,13 +240,13 @@ def _find_warnings(job: FollowJob, old: Shell, new: Shell, variables: Mapping[st
     rows = query_rows(old, _COLLATIONS.format(database=quoted(job.source_database)))
     if unknown := {name.replace("utf8_", "utf8mb3_") for (name,) in rows}.difference(known_collations):
         yield Trap(
-            f"the cluster lacks the collations {_format_names(unknown)}, and uses language-neutral ones",
-            "check that the site does not depend on their order",
+            f"the cluster lacks the collations {_format_names(unknown)}, and uses language-neutral ones instead",
+            "check that the site does not depend on their sort order",
         )
     retention_s = int(variables.get("binlog_expire_logs_seconds", 0))
     if variables["log_bin"] == "ON" and 0 < retention_s < MIN_RETENTION_S:
         yield Trap(
-            f"the old server keeps its binlog for only {retention_s} s, and a copy that takes longer begins again",
+            f"the old server keeps its binlog for only {retention_s} s; if copying takes longer, it must start over",
             "raise binlog_expire_logs_seconds there",
         )
 
@@ -284,7 +284,7 @@ def _plan_binlog(
         # Suggest another name for the binlog, because one called `BINLOG_NAME` is deleted when the import ends.
         lines = ", ".join(f"{name} = {value}" for name, value in settings.items()).replace(BINLOG_NAME, "binlog")
         yield Trap(
-            f"the binlog needs other settings, but the server does not run as {unit} with a folder of option files",
+            f"Holdfast cannot change the binlog settings: {unit} is not running, or my.cnf has no !includedir line",
             f"set {lines}, and restart the server",
         )
 

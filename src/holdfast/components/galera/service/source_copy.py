@@ -154,7 +154,7 @@ class DatabasePair:
         for name in self.target.query(
             _OBJECTS_WITH_OTHER_DEFINER.format(database=quoted(self.job.database)), TIMEOUT_S
         ):
-            yield f"{name} was defined during the import, and does not belong to the application's account"
+            yield f"{name} was defined during the import, and its definer is not the application's account"
 
     def compare_rows(self) -> Iterator[str]:
         """Yield a message for each table that differs. Replication must be paused at the source's snapshot."""

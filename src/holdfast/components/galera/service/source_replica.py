@@ -94,7 +94,7 @@ def wait_for_position(session: Session, position: Position, timeout_s: float) ->
 
     def has_arrived() -> bool:
         if error_code := read_link(session).broken:
-            raise HostError(f"replication has ended with error {error_code}, so the database is copied again")
+            raise HostError(f"replication has ended with error {error_code}, so the database will be copied again")
         for file, offset in session.rows(_STATUS.format("Relay_Master_Log_File, Exec_Master_Log_Pos")):
             return bool(file) and Position.at(file, offset) >= position
         raise HostError("this member no longer replicates")

@@ -64,7 +64,7 @@ class SourceSession(Session):
         """Return the end of the binlog."""
         for file, offset, *_ in self.rows("SHOW MASTER STATUS", TIMEOUT_S):
             return Position.at(file, offset)
-        raise HostError("the old server writes no binlog any more: abort the import, and start it again")
+        raise HostError("the old server no longer writes a binlog: abort the import, and start it again")
 
     def begin_snapshot(self) -> Position:
         """Begin a transaction that sees all commits up to the returned position, and no later ones."""

@@ -63,8 +63,8 @@ class Lineage:
     - ``takeover_token``: the `Heartbeat.token` of the other site's final heartbeat at that takeover.
     - ``source_history``: the id of the transaction history that this site replicates from the other site, or "".
     - ``start_number``: the transaction of that history after which replication starts.
-    - ``stale_number``: the newest of the other site's transactions in this site's binlog when this site began to
-      follow. Until a newer one appears there, nothing has been replicated yet.
+    - ``stale_number``: the other site's newest transaction that was already in this site's binlog when replication
+      began. Until a newer one appears there, nothing has been replicated yet.
     - ``is_copying``: a dump is being loaded, so the data is incomplete.
     """
 
@@ -101,8 +101,8 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
         report.term == term.number and not report.details["history"] for report in remote_reports.values()
     )
     if heartbeat.site != site:
-        # If the data has the other site's heartbeat although this site follows no history, the data was restored from
-        # the other site's backups.
+        # If the data has the other site's heartbeat although this site does not replicate from there, the data was
+        # restored from the other site's backups.
         is_restored = has_no_remote_writes and not lineage.source_history
         is_handed_over = heartbeat.is_final and heartbeat.term == term.number
         return Step.TAKE_OVER if is_other_site_lost or is_restored or is_handed_over else Step.FOLLOW
@@ -136,14 +136,14 @@ def check_restore(
     origins = {report.details["origin"] for report in (remote_reports or local_reports).values()} - {""}
     if not heartbeat.site or origins - {heartbeat.origin}:
         return (
-            "the data is from before the present standby site was added, so that site could not replicate it: "
-            "remove that site first"
+            "the data to restore is older than the present standby site, which could not replicate it: "
+            "remove the standby site first"
         )
     if leading_step(term.site, term, heartbeat, lineage, remote_reports) in (Step.WRITE_HEARTBEAT, Step.TAKE_OVER):
         return ""
     remedy = (
         "choose another recovery target"
         if remote_reports
-        else "bring the other site back, or give it up with holdfast site switch --lost"
+        else "bring the other site back, or declare it lost with holdfast site switch --lost"
     )
     return f"the data is from before the last site switch, and would stay read-only: {remedy}"

@@ -58,7 +58,7 @@ STATUS_VALID_S = 3.0
 MEMBERSHIP_RECORD_INTERVAL_S = 20.0
 # How often the metrics are refreshed. This is the shortest interval at which Prometheus scrapes.
 METRICS_INTERVAL_S = 5.0
-# A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
+# A member without a quorum waits this long for the others to return. Then it checks whether it must restart.
 QUORUM_WAIT_S = 5.0
 # The server is killed after this many consecutive checks show that the others serve without it. After a network
 # partition it rejoins before this limit is reached. But it never rejoins by itself after a failed state transfer, or
@@ -196,7 +196,7 @@ class MemberMonitor:
         phases = [state.phase for state in others]
         self._left_out_checks = self._left_out_checks + 1 if is_left_out(self.facts.host, others) else 0
         if READY in phases and RUNS not in phases:
-            kill_server(server_pid(), "has no quorum, and others wait to start")
+            kill_server(server_pid(), "has no quorum, and other members are waiting to start a new cluster")
         elif self._left_out_checks >= MAX_LEFT_OUT_CHECKS:
             kill_server(server_pid(), "has left the cluster, which continues without it")
 
@@ -224,7 +224,7 @@ class MemberMonitor:
         return records.read_or(MemberState, self.facts.starting_file, MemberState(BUSY, reason=self._down_reason))
 
     def _record_membership(self, server: ServerStatus, view_id: str) -> None:
-        """Record the cluster's members, and that this member is synced in the primary component ``view_id``.
+        """Record the cluster's members, and the primary component (``view_id``) in which this member is synced.
 
         `force.py` reads the members, and `run.py` reads the component.
         """

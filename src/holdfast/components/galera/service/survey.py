@@ -24,7 +24,8 @@ from .session import Session
 from .state import NO_UNSAFE_TABLES, UnsafeTables
 
 POLL_S, TIMEOUT_S = 5.0, 60.0
-# A scan opens every table, so it runs only after a schema change, and at most this often.
+# A scan opens every table, so it runs at most this often, and only after a schema change or while there are
+# non-InnoDB tables.
 TABLE_SCAN_INTERVAL_S = 30.0
 MAX_LISTED_TABLES = 20
 KEY_HISTORY_FILE = Path("/var/lib", NAMES.status_state_name, "limits.json")

@@ -11,13 +11,13 @@ gluster-tool survivor assess|detach assess: report how current the last survivin
                                     detach: separate that brick from the lost ones
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
 gluster-tool reindex --due          before a brick is added: record that a reindex is due
-gluster-tool upkeep UNIT            do any maintenance that is due, such as restarting a crashed brick or a scrub
+gluster-tool upkeep UNIT            do any maintenance that is due, such as a scrub or restarting a crashed brick
 gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client's socket (stdin and stdout) to a server that answers
-gluster-tool mount UNIT             mount the folder as soon as enough servers answer
+gluster-tool mount UNIT             mount the volume as soon as enough servers answer
 gluster-tool folder UNIT PATH UID [GID]   create the folder of an application
-gluster-tool has PATH               succeed if the folder is mounted and has this directory; fail if the client hangs
-gluster-tool status                 print the folder's status on this host as JSON
+gluster-tool has PATH               succeed if the volume is mounted and contains PATH; fail if the client hangs
+gluster-tool status                 print the volume's status on this host as JSON
 
 With --is-made, a command changes nothing, and succeeds if its work is already done.
 """

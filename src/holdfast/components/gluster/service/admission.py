@@ -3,8 +3,8 @@
 When a brick misses a change while it is offline, the other bricks record that in an extended attribute (a *mark*).
 But GlusterFS does not notice data that a brick once had and then lost.
 
-This module asks the other bricks to mark such entries (files, links and directories) as if this brick had missed a
-change. Clients then read those entries only from the other bricks, and self-heal replaces the local versions.
+This module asks the other bricks to mark the affected entries (files, links and directories) as if this brick had
+missed a change. Clients then read them only from the other bricks, and self-heal replaces the local versions.
 """
 
 import os
@@ -84,7 +84,7 @@ def admit_brick() -> None:
 
 
 def require_comparison() -> None:
-    """Make the comparison mandatory for later starts, as soon as another server can answer."""
+    """Make the comparison mandatory for later starts, if another server is able to take part in it."""
     if not REQUIRED_MARKER.exists() and ask_other_servers():
         files.replace(REQUIRED_MARKER, "")
 

@@ -106,7 +106,7 @@ def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str
 def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple[set[str], set[str]]:
     """Heal differences; return the paths that were healed, and those that still differ.
 
-    Differences that GlusterFS had already marked, such as files that a server has missed, do not count as healed.
+    Paths that GlusterFS had already marked, such as files that a server has missed, are not reported as healed.
 
     While an application writes a file, the bricks differ without any damage. A file is therefore healed only if two
     comparisons in a row find the same versions. Raises OSError when a brick becomes unreachable.

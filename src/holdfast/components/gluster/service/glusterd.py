@@ -38,7 +38,7 @@ def prepare() -> None:
         # An old glusterd may still run, because systemd skips ExecStop when it stops a unit that is still starting.
         # That process holds the port, so a new one could not start.
         stop()
-    # glusterd flushes only some of its state files, so make the kernel write all of them to the disk at once.
+    # glusterd flushes only some of its state files, so make all writes to them synchronous.
     make_synchronous(STATE_FOLDER)
     for operation, phase in product(HOOK_OPERATIONS, ("pre", "post")):
         (STATE_FOLDER / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
@@ -68,7 +68,7 @@ def reload(pid: int) -> None:
     write_identity()
     # The output is not captured, because the daemon that this command forks would keep the pipes open.
     if not commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None).ok:
-        raise HostError("glusterd does not start again")
+        raise HostError("glusterd failed to restart")
 
 
 def restart_crashed_brick(unit: str) -> None:

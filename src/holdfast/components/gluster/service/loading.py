@@ -40,7 +40,7 @@ Connections = Mapping[str, ssl.SSLSocket]
 
 
 def load_tree(source: Path, target: Path) -> None:
-    """Copy the directory ``source`` to ``target``, a new name at the top of an application's shared folder.
+    """Copy the directory ``source`` to ``target``, a new entry directly inside an application's shared folder.
 
     The copy belongs to the owner of that folder. ``source`` must be writable only by root. Prints the bytes sent so
     far about once a second. Raises HostError or OSError, for example if a brick is out of service; in that case
@@ -48,7 +48,7 @@ def load_tree(source: Path, target: Path) -> None:
     """
     settings = read_settings()
     if target.parent.parent != Path(settings.mount_point):
-        raise HostError(f"{target} is not at the top of a shared folder")
+        raise HostError(f"{target} is not directly inside a shared folder")
     uid, hosts = target.parent.stat().st_uid, tuple(settings.servers)
     announcement = LoadAnnouncement(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
     landing_folder = Path(settings.mount_point, LANDING_FOLDER)

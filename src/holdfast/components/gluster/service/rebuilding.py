@@ -26,7 +26,7 @@ def rebuild(unit: str) -> None:
     brick = read_settings().brick_path
     donor_bricks = {donor.brick for donor in _ask_donors()}
     if not donor_bricks or _is_only_source(brick, donor_bricks):
-        raise HostError(f"{brick} has files that no other server has: it is not rebuilt")
+        raise HostError(f"cannot rebuild {brick}: it has files that no other server has")
     try:
         commands.systemctl("stop", unit, timeout_s=COMMAND_TIMEOUT_S).stdout_or_raise()
         if brick.exists():
@@ -41,7 +41,7 @@ def rebuild(unit: str) -> None:
         if previous_count == count == 0:
             return
         if count != previous_count:
-            print(f"{count} entries wait to be copied", flush=True)
+            print(f"{count} entries remain to be copied", flush=True)
 
 
 def _ask_donors() -> list[WitnessReply]:
@@ -69,7 +69,7 @@ def _quarantine_or_delete(brick: Path) -> None:
     try:
         print(f"the former brick is in {quarantine.move_in(brick, quarantine.default_path(brick))}")
     except quarantine.NoSpaceError as error:
-        print(f"{error}. The former brick is deleted instead")
+        print(f"{error}. Deleting the former brick instead of keeping it")
         # Remove the volume's ID first. GlusterFS then refuses to serve the brick if it is left half deleted.
         if has_volume_id():
             os.removexattr(brick, VOLUME_ID)

@@ -84,7 +84,7 @@ def receive_tree(connection: socket.socket, announcement: LoadAnnouncement) -> N
     connection.settimeout(STALL_TIMEOUT_S)
     try:
         if not (has_brick() and is_serving() and brick_hosts() == set(announcement.hosts)):
-            raise HostError("its brick is not in service, or the hosts are changing")
+            raise HostError("its brick is not in service, or hosts are being added or removed")
         with locks.hold_lock(brick / LOCK, 0), connection.makefile("rb") as stream:
             for _ in store_tree(brick, announcement, stream, int(read_settings().options["storage.reserve"])):
                 peers.send(connection, LoadReply(""))

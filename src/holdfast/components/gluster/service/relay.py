@@ -16,7 +16,7 @@ from .facts import read_settings
 
 CONNECT_TIMEOUT_S = 1.0
 TLS_OPTIONS = "cert=/etc/ssl/glusterfs.pem,key=/etc/ssl/glusterfs.key,cafile=/etc/ssl/glusterfs.ca"
-# A server without power does not close the connection, so drop it after 6 s.
+# A server without power does not close the connection, so drop the connection after 6 s of silence.
 KEEPALIVE_OPTIONS = "keepalive,keepidle=3,keepintvl=1,keepcnt=3"
 
 

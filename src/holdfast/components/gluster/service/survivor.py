@@ -18,7 +18,7 @@ def find_last_write(brick: Path) -> float:
     """Return the Unix time at which any file of a brick was last written, or 0 if it has no files.
 
     Folders are ignored, because the top folder of a brick that was added to an existing volume can have a
-    modification time centuries in the future. Files that an application has dated into the future are ignored too.
+    modification time centuries in the future. So are files that an application has given a future time.
     """
     statuses = (os.lstat(path) for path, _ in walk(brick))
     file_statuses = (status for status in statuses if stat.S_ISREG(status.st_mode))
@@ -37,7 +37,7 @@ def assess() -> None:
         print(f"{read_settings().local_host} HAS NO FILES; any uploads may be lost")
     print(
         "earlier changes may be lost too, if this host was still catching up after an outage; "
-        "only the lost hosts could tell whether it was"
+        "that cannot be checked without the lost hosts"
     )
     print("to recover files that exist only in backups, run holdfast restore --layer APP --missing --to TIME")
 

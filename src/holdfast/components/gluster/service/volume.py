@@ -1,4 +1,4 @@
-"""The volume, this server's brick, and the folders of applications."""
+"""Set up the GlusterFS volume, this server's brick (its copy of the files), and the applications' folders."""
 
 import os
 import re
@@ -77,7 +77,8 @@ def set_while_stopped(options: list[tuple[str, str]]) -> None:
         return bool(reachability) and all(reachability.values()) and is_connected_to(brick_hosts())
 
     wait_for_peers(
-        "all bricks to be in service, which the first shared volume of a container needs", are_all_bricks_in_service
+        "all bricks to be in service (required before a container first uses a shared volume)",
+        are_all_bricks_in_service,
     )
     change_volume("stop")
     try:
@@ -134,7 +135,7 @@ def is_connected_to(hosts: Iterable[str]) -> bool:
 
 
 def has_brick() -> bool:
-    """Return whether this server has its brick."""
+    """Return whether the volume lists a brick on this server, and the brick's folder is valid."""
     return read_settings().local_host in brick_hosts() and has_volume_id()
 
 
@@ -163,7 +164,7 @@ def make_brick() -> None:
         add_brick()
         # The replication options can be set once there is a second brick.
         set_options()
-        print("this server gets all shared files from the others")
+        print("all shared files will be copied to this server from the others")
     durability.make_synchronous(read_settings().brick_path)
     if not is_brick_ready():
         wait_for_consistent_bricks()
@@ -291,7 +292,10 @@ def has_folder(path: str) -> bool:
 
 
 def mount_and_make_folder(unit: str, path: str, *owner: int) -> None:
-    """Run `make_folder`, and repeat it while another server has stopped the volume. Raises HostError, OSError."""
+    """Mount the volume and run `make_folder`. Raises HostError, OSError.
+
+    Both are retried, because another server may have stopped the volume for a moment.
+    """
 
     def attempt() -> None:
         # Check the mount again: a client that started too early can look mounted for a moment.

@@ -1,4 +1,4 @@
-"""The witness service. It tells another server whose brick is about to start which changes that brick has missed.
+"""The witness service. A server that is about to start its brick asks this service for the changes it missed.
 
 The service lists the recent changes on this server's brick. On request, it also *marks* the entries (files, links and
 directories) that are outdated on the other brick, so that self-heal copies them (see `healing.py`). It works directly
@@ -78,6 +78,7 @@ def connect_to_witness(host: str) -> AbstractContextManager[ssl.SSLSocket]:
 def ask_other_servers() -> dict[str, WitnessReply]:
     """Return the state of the brick of each other server that answers."""
     hosts = read_settings().other_servers
+    # Each request names its recipient as the sender, so the reply does not depend on whether this host has a brick.
     replies, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
     return replies
 

@@ -89,7 +89,7 @@ def spread(settings: ModeSettings) -> None:
 def set_page(settings: ModeSettings, name: str, page: str) -> MaintenanceReport:
     """Show a maintenance page on all edge hosts, or none if ``page`` is "". Raises HostError."""
     if name not in settings.applications:
-        raise HostError(f"the edge does not know an application {name}; run holdfast apply")
+        raise HostError(f"the edge has no application called {name}; run holdfast apply")
     # The version is the current time, so that the later of two changes wins even if their hosts were out of contact.
     # If this host's clock is behind, the first attempt loses, but learns the version that the second must exceed.
     for _ in range(2):
@@ -99,7 +99,7 @@ def set_page(settings: ModeSettings, name: str, page: str) -> MaintenanceReport:
         unreachable = exchange(settings, settings.peers)
         if read_switches(settings)[name] == switch:
             return MaintenanceReport(decide_mode(settings, name, switch), unreachable)
-    raise HostError(f"somebody else is switching {name} at the same time; see holdfast status")
+    raise HostError(f"somebody else is changing the maintenance page of {name} right now; see holdfast status")
 
 
 def main(settings_file: str, verb: str, name: str = "") -> None:

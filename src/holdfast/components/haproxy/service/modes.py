@@ -45,7 +45,7 @@ class ModeSettings:
     - ``modes_dir``: the durable folder with the mode files.
     - ``holds_dir``: the folder with a marker for each held application. It is empty after a boot.
     - ``peers``: the address of every other edge host, by name. ``tls_dir`` has the certificates for them.
-    - ``spread_unit``: the unit that brings the switches to peers that did not answer; "" if there are no peers.
+    - ``spread_unit``: the unit that resends the switches to peers that did not answer; "" if there are no peers.
     """
 
     applications: dict[str, Application]
@@ -61,7 +61,7 @@ class ModeSettings:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Switch:
-    """An application's maintenance page, or "" if maintenance is off. The switch with the highest version applies."""
+    """An application's maintenance switch. ``page`` is "" if maintenance is off. The highest ``version`` wins."""
 
     version: int = 0
     page: str = ""
@@ -78,7 +78,7 @@ def locked(settings: ModeSettings) -> Iterator[None]:
 
 
 def read_switches(settings: ModeSettings) -> Switches:
-    """Return this host's maintenance switches; none if the file is lost. The peers then send them again."""
+    """Return this host's maintenance switches, or {} if their file is lost; the peers then resend them."""
     return records.read_or(Switches, settings.state_dir / "switches.json", {})
 
 

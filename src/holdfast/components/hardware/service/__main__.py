@@ -16,7 +16,7 @@ from holdfast.host.errors import HostError
 from . import history, smart, sysfs
 from .device import Device
 
-# A healthy disk answers within a second; the kernel's timeout for a command is 30 s.
+# Longer than the kernel's own timeout for a disk command, which is 30 s. A healthy disk answers within a second.
 TIMEOUT_S = 45
 QUERY_ERRORS = (OSError, ValueError, LookupError, HostError)
 

@@ -81,7 +81,7 @@ def _find_failures(report: Json) -> Iterator[str]:
         yield "fails its own health check"
     for attribute in _ata_attributes(report):
         if attribute.get("when_failed") == "now":
-            yield f"is past its limit of {attribute['name']}"
+            yield f"has reached the failure threshold for {attribute['name']}"
     warning_bits = _lookup(report, NVME_LOG, "critical_warning") or 0
     yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if warning_bits & (1 << bit))
 

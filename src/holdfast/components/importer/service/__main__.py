@@ -54,7 +54,7 @@ def follow(settings: ImporterSettings) -> None:
 def end_copies(settings: ImporterSettings, *, keep_data: bool) -> None:
     """End the replication of the database and the folders on this host. Raises HostError, OSError."""
     if not keep_data and settings.opened_file.exists():
-        raise HostError("this host has seen the cutover committed, so its data is not discarded")
+        raise HostError("cannot discard this host's data: the cutover has already been committed")
     if settings.database:
         follower = DatabaseJob(settings, Reports(settings.run_folder)).follower
         if follower.is_leader():

@@ -63,7 +63,7 @@ class DatabaseJob:
         self._reports.withdraw(DATABASE_JOB)
 
     def step(self, link: Link) -> Record:
-        """Read the cutover record, do the work for its state, and return it. Raises HostError, OSError."""
+        """Read the cutover record, do the work for its state, and return the record. Raises HostError, OSError."""
         # Check the leadership before reading the record. In the reverse order, the former leader could commit the
         # cutover between the two calls, and this host would then act on an outdated record.
         is_leader = self.follower.is_leader()

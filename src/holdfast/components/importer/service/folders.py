@@ -44,7 +44,7 @@ STREAMS, MIN_FILES_PER_STREAM, BATCH_FILES = 6, 2, 600
 BULK_LOAD_MIN_FILES = 200
 # A bulk load downloads into `SPOOL_FOLDER`, and copies from there to `INCOMING_FOLDER` inside the target.
 SPOOL_FOLDER, INCOMING_FOLDER = Path("/var/lib/holdfast-import"), ".import-new"
-# The wait between two updates: its minimum in normal operation, and its length during a cutover.
+# The minimum wait between two updates in normal operation, and the fixed wait during a cutover.
 MIN_UPDATE_INTERVAL_S, CUTOVER_UPDATE_INTERVAL_S = 2.0, 0.5
 STALL_TIMEOUT_S = 120
 # rsync's exit code if a file was deleted during the transfer. That is harmless: the next update sees the deletion.
@@ -143,7 +143,7 @@ class FolderCopy:
         self._report(FollowState(is_copied=lag_s is not None, lag_s=lag_s, detail=detail))
 
     def _find_readable_copy(self) -> str:
-        """Return this host's own copy of a shared folder if it is up to date, or else the folder itself."""
+        """Return the path of this host's local copy of the shared folder if it is current, else the target's path."""
         is_current = self._folder.local_copy and commands.run(self._folder.check_copy, 60.0).ok
         return self._folder.local_copy if is_current else self._folder.target
 
@@ -285,7 +285,7 @@ def follow_folder(settings: ImporterSettings, folder: FolderSettings, reports: R
                 copy = FolderCopy(folder, link, settings.sudo, lambda state: reports.publish(folder.job, state))
                 while (record := link.watch()).state not in (cutover.COMMITTED, cutover.ABORTED):
                     step(copy, link, folder.job, record)
-                    # Listing loads the old server's CPU, so normally wait ten times as long as the listing took.
+                    # Listing costs CPU time on the old server, so normally wait ten times as long as it took.
                     normal_interval_s = max(MIN_UPDATE_INTERVAL_S, 10 * copy.listing_s)
                     is_cutover = record.state != cutover.FOLLOWING
                     link.watch(record, CUTOVER_UPDATE_INTERVAL_S if is_cutover else normal_interval_s)

@@ -100,7 +100,10 @@ class Link:
         return record
 
     def vote(self, voter: str, record: Record, failure: str = "", fence: object = None) -> None:
-        """Report that ``voter`` has done, or failed, its work for the record's state. Raises LinkError, HostError."""
+        """Report whether ``voter`` has completed the work that the record's state requires.
+
+        Raises LinkError, HostError.
+        """
         self.call(
             Record, "vote", voter=voter, attempt=record.attempt, state=record.state, failure=failure, fence=fence
         )

@@ -45,7 +45,7 @@ class FolderSettings:
 class ImporterSettings:
     """The importer's settings on one host.
 
-    - ``hooks_folder``: the programs that switch visitors between the old site and the new application.
+    - ``hooks_folder``: the folder of the programs that switch visitors between the old site and the new application.
     - ``opened_file``: a marker that exists once this host knows that the cutover is committed.
     - ``old_program``: the command line of Holdfast's helper program on the old server.
     - ``sudo``: the prefix with which a command runs as root on the old server.

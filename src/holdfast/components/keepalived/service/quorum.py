@@ -41,7 +41,7 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
     """
     if view.peers_with_uplink:
         peer = view.peers_with_uplink[0]
-        return f"the gateway does not answer this host, but it answers {peer}: visitors cannot get here"
+        return f"the gateway does not answer this host, but it answers {peer}: visitors cannot reach this host"
     if view.held_s is None and view.receives_adverts:
         return ""
     if reason := _isolation_reason(view):

@@ -135,7 +135,7 @@ def _require_feasible(updates: Sequence[Update]) -> None:
     """
     if removed_names := [update.name for update in updates if not update.new]:
         raise HostError(
-            f"the updates would remove {', '.join(removed_names)}; apt-mark hold PACKAGE leaves an update out"
+            f"the updates would remove {', '.join(removed_names)}; to skip an update, run apt-mark hold PACKAGE"
         )
     if any(_KERNEL.fullmatch(update.name) and not update.old for update in updates):
         recover_dpkg()
@@ -147,7 +147,7 @@ def prepare(updates: Sequence[Update]) -> None:
     _require_feasible(updates)
     recover_dpkg()
     if updates:
-        log_progress("downloading the updates, and keeping the former versions")
+        log_progress("downloading the updates, and saving the installed versions for a rollback")
         commands.output(
             (*INSTALL_ARGV, "--download-only", "--", *(update.apt_argument for update in updates)), DOWNLOAD_TIMEOUT_S
         )

@@ -26,7 +26,7 @@ from holdfast.model.updates import Turn
 )
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
-    """The health of a member (one component on one host). Unlisted fields come from its `Reading`.
+    """The health of a member (one component on one host). Fields not described below come from its `Reading`.
 
     - ``vital``: whether customers depend on the member.
     - ``is_leader``: whether it leads its component.
@@ -134,7 +134,7 @@ def objections_to_begin(
         *(member.problem for member in health.unhealthy_members if member.vital and not member.application),
         *_last_server_objections(health, ignored_apps),
         *(
-            f"since the same update, {member.problem}"
+            f"{member.application} became unhealthy after {member.host} installed the same update; {member.problem}"
             for member in _remote_app_members(health, ignored_apps)
             if any(version in versions for version in member.suspect_versions)
         ),

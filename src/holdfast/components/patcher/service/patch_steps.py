@@ -51,7 +51,7 @@ MAINTENANCE_WINDOW_S = 4 * 3600.0
 # timeout, which for workers may be hours.
 STOP_TIMEOUT_S = 86400.0
 REMEDY_AFTER_CHANGES = (
-    "holdfast host patch --rollback brings the former versions back; holdfast host patch tries again"
+    "holdfast host patch --rollback restores the previous versions; holdfast host patch tries again"
 )
 REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
@@ -145,7 +145,8 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
         cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
     if request.scheduled and (rolled_back := cluster_health.rejected_versions & versions):
         raise HostError(
-            f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast host patch installs it again"
+            f"{', '.join(sorted(rolled_back))} was rolled back, so scheduled patching does not install it. "
+            "To install it again, run holdfast host patch"
         )
     turn = previous_turn if continues_previous_turn else Turn(request.run_id, time.time())
     if not previous_turn.unfinished:
@@ -263,7 +264,7 @@ def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
     for name in reversed(settings.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
     if turn.is_rollback and turn.rebooted:
-        reason = "the update needed a reboot too"
+        reason = "the update that is being rolled back needed a reboot"
     else:
         reason = restarts.reboot_reason() or restarts.restart_outdated()
     turn = _enter_phase(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)

@@ -44,7 +44,7 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
     By default, the security updates are selected. ``names`` selects the updates of those packages instead, and
     ``everything`` selects all updates.
     """
-    # Create the record before fetching, so that the lists get an age even if no fetch ever succeeds.
+    # Create the record before fetching, so that the age of the lists can be reported even if no fetch ever succeeds.
     save_state("open", _load_open_updates())
     try:
         skipped_sources = apt.fetch_lists()
@@ -53,7 +53,7 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
         raise
     fetch_problem = ""
     if skipped_sources:
-        fetch_problem = f"updates from {', '.join(skipped_sources)} are left out, as its lists could not be fetched"
+        fetch_problem = f"updates from {', '.join(skipped_sources)} are skipped: fetching the package lists failed"
     save_state("open", _load_open_updates()._replace(fetched_s=time.time(), fetch_problem=fetch_problem))
     upgrades, held_names, security_names = record_pending_updates()
     wanted_names = names or security_names

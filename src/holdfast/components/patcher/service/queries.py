@@ -151,7 +151,7 @@ def _compute_answer(
                 return {}
     except DcsError as error:
         return {"error": str(error)}
-    return {"error": "unknown query; check whether holdfast plan shows changes"}
+    return {"error": "unknown query; the hosts may be configured differently: check with holdfast plan"}
 
 
 def _read_status(members: Sequence[MemberHealth] = ()) -> PatchStatus:

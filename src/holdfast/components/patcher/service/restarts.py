@@ -39,14 +39,14 @@ def reboot_reason() -> str:
     result = commands.systemctl("show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp")
     boot_time = result.stdout_or_raise()
     # Look for a kernel or initrd that has changed since the boot. Comparing kernel versions would miss new microcode,
-    # which changes only the initrd. It would also reboot a host at every patch if it is set to boot an older kernel.
+    # which changes only the initrd. And a host that is set to boot an older kernel would reboot at every patch.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):
         if path.lstat().st_ctime > float(boot_time.strip().removeprefix("@")):
-            return f"{path} is new"
+            return f"{path} has changed since the last boot"
     if Path("/run/reboot-required").exists():
         return "a package requires it"
     unsafe_names = [name for name in find_outdated_services() if name.startswith(_UNSAFE_TO_RESTART)]
-    return f"{unsafe_names[0]} runs old files" if unsafe_names else ""
+    return f"{unsafe_names[0]} runs outdated code and cannot be restarted safely" if unsafe_names else ""
 
 
 def restart_outdated() -> str:
@@ -56,4 +56,4 @@ def restart_outdated() -> str:
     if names := find_outdated_services():
         log_progress(f"restarting {', '.join(names)}")
         commands.output(("systemctl", "try-restart", "--", *names), RESTART_TIMEOUT_S)
-    return next((f"{name} still runs old files" for name in find_outdated_services()), "")
+    return next((f"{name} still runs outdated code" for name in find_outdated_services()), "")

@@ -5,11 +5,12 @@ pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timelin
 pgbackrest-tool has-backup DATA_DIRECTORY    prints yes or no; fails if that cannot be determined
 pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
 pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   the timelines for which another site has archived WAL
-pgbackrest-tool prove             test a restore of each local database; a leader that has replicas is skipped
+pgbackrest-tool prove             test a restore of each local database; skip it if this host is its leader and it
+                                  has replicas
 pgbackrest-tool prove-now         run those tests now in the weekly test's systemd unit, and print the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   start a copy for inspection
-pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
-                                  running database; the WORDs name the database and the table to restore
+pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   restore one database or
+                                  table, named by the WORDs, into the running server
 pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
 pgbackrest-tool run               make a full backup now, in every repository that this host serves
 pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup

@@ -1,4 +1,7 @@
-"""Schedule, make and verify backups. ``stanza`` names a database, and ``number`` is a repository's number."""
+"""Schedule, make and verify backups.
+
+Throughout this module, ``stanza`` is pgBackRest's name for a database, and ``number`` identifies a repository.
+"""
 
 import re
 import shutil

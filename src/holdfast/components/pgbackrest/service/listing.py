@@ -66,7 +66,7 @@ class Listing:
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
     """List the backups in every repository. The queries run in parallel, because a failing one is slow.
 
-    ``folder`` selects another site's off-site backups. With ``thorough``, a leader also checks that new WAL arrives.
+    ``folder`` selects another site's off-site backups. With ``thorough``, a leader also tests WAL archiving.
     """
     config_path = config_for_site_folder(folder, DATABASE_CONFIG if DATABASE_CONFIG.exists() else REPOSITORY_CONFIG)
     pairs = list(product(read_stanzas(config_path), read_repo_numbers(config_path)))
@@ -76,7 +76,7 @@ def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]
 
 
 def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: bool = False) -> Listing:
-    """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
+    """List one database's backups in one repository. With ``thorough``, a leader also tests WAL archiving."""
     is_own_site = config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG)
     tests = read_restore_tests().get(stanza, {}) if is_own_site else {}
     last_test = tests.get(repository_identity(config_path, repo_number), RestoreTest())

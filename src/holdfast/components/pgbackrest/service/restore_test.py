@@ -120,5 +120,5 @@ def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
         if listing.backups and listing.archived_until >= committed_at:
             return listing
     archive_end, commit_time = format_utc_second(listing.archived_until), format_utc_second(committed_at)
-    reason = listing.error or f"it ends at {archive_end}, but there was a commit at {commit_time}"
+    reason = listing.error or f"the archive ends at {archive_end}, but there was a commit at {commit_time}"
     raise HostError(f"WAL does not reach the repository: {reason}")

@@ -107,7 +107,7 @@ def restore(
     if not (backups := choose(infos)):
         raise HostError("; ".join(("no repository has a backup from before the recovery target", *errors)))
     for error_text in errors:
-        print(f"restoring without a repository that may have newer data: {error_text}")
+        print(f"the restore skips a repository, although it may have newer data: {error_text}")
     # Use only the repositories with the same system ID as the newest backup. One that was unreachable while the
     # database was recreated still holds the WAL of the former database.
     system_id = system_id_of(infos[next(iter(backups))])

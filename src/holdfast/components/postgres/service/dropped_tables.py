@@ -128,7 +128,7 @@ def describe_loss(data: Path, commit: re.Match[str], run_waldump: WalDump, look_
 
     if database_names := [parse_row_name(columns) for columns in read_rows_deleted_from(PG_DATABASE_OID)]:
         is_temporary = database_names[0] == LOADING_DATABASE or database_names[0].endswith(TRIAL_SUFFIX)
-        return "" if is_temporary else f"database {database_names[0] or '(its name is lost)'} was dropped"
+        return "" if is_temporary else f"database {database_names[0] or '(name unknown)'} was dropped"
     if "; rels:" not in details:
         # No permanent file was removed, so only views or temporary tables were dropped.
         return ""
@@ -164,7 +164,7 @@ def describe_tables(names: list[str], action: str) -> str:
     safe_names = [
         "".join(char if char.isprintable() else "?" for char in name) for name in sorted(filter(None, names))
     ]
-    safe_names = safe_names or ["(its name is lost)"]
+    safe_names = safe_names or ["(name unknown)"]
     if len(safe_names) == 1:
         return f"table {safe_names[0]} was {action}"
     suffix = f" and {len(safe_names) - 3} more" if len(safe_names) > 3 else ""

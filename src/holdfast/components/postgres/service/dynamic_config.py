@@ -23,7 +23,7 @@ from .facts import MemberFacts, read_facts
 from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
 from .postmaster import extract_fatal_errors
 
-# The configuration in the dcs has three keys that are not in the files:
+# The configuration in the dcs has three keys that do not come from FILES:
 # - PAUSE_KEY is set when an operator pauses failover.
 # - ROLLBACK_KEY holds the previous configuration for a rollback. Patroni ignores it.
 # - STANDBY_KEY names the server that a standby site follows (see `site.py`). Removing it promotes that site.
@@ -164,7 +164,7 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
             timeout_s=60,
         )
         changes = ", ".join(list_changed_parameters(read_config_files([path]), former_config)) or "its new parameters"
-        sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
+        sys.exit(f"PostgreSQL does not start with {changes}, so the change was undone on all members: {errors}")
 
 
 def list_changed_parameters(new_config: Config, former_config: Config) -> list[str]:

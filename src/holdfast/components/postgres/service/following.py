@@ -52,7 +52,7 @@ class SourceState:
 
     - ``marker``, ``written_s``: the marker's value, and the time on the old server's clock.
     - ``wal_status``: as in pg_replication_slots; "" if there is no slot.
-    - ``schema_changes``: an ID for each DDL statement that has run since the old schema last matched its copy.
+    - ``schema_changes``: an ID for each DDL statement that has run since the two databases' schemas last matched.
     - ``is_table_altered``: whether an ALTER TABLE is among those statements.
     """
 
@@ -100,7 +100,7 @@ class PostgresFollower:
         subscription = self._read_subscription()
         if subscription is None:
             self._start(state)
-            return FollowState(detail="the schema is copied")
+            return FollowState(detail="the schema has been copied")
         if not state.is_fenced:
             self.target.run_as_owner(f"SET lock_timeout = '5s'; CALL {self.name}.set_open(false);")
         received_marker, written_s = self._await_marker(state.marker, MARKER_WAIT_S)
@@ -179,7 +179,7 @@ class PostgresFollower:
         self.target.run_as_owner(f"SET lock_timeout = {int(remaining_s * 1000)}; {script}", remaining_s)
 
     def stop(self, *, keep_data: bool) -> None:
-        """Drop the subscription, and either the import's own objects or all contents of the database."""
+        """Drop the subscription and the import's own objects. Without ``keep_data``, empty the whole database."""
         if self._read_subscription():
             self.target.run_as_superuser(target_sql.build_unsubscribe_sql(self.name))
         if self.target.run_as_owner(f"SELECT to_regnamespace('{self.name}');"):
@@ -249,11 +249,12 @@ class PostgresFollower:
         """Return why the copy can no longer become equal to the old database; "" if it can."""
         if state.wal_status in ("", "lost"):
             reason = "it fell behind by more than max_slot_wal_keep_size" if state.wal_status else "it was dropped"
-            return f"the replication slot on the old server is lost, as {reason}. {START_AGAIN_REMEDY}"
+            return f"the replication slot on the old server is lost, because {reason}. {START_AGAIN_REMEDY}"
         if state.unpublished_tables:
             tables = ", ".join(state.unpublished_tables[:10])
             return (
-                f"these tables are new or have lost their key, and are not followed: {tables}. {START_AGAIN_REMEDY}"
+                f"these tables are new or no longer have a key, so they are not replicated: {tables}. "
+                f"{START_AGAIN_REMEDY}"
             )
         if state.schema_changes and self._has_schema_changed(state.schema_changes):
             return f"the old database's schema has changed, which replication cannot follow. {START_AGAIN_REMEDY}"

@@ -64,7 +64,8 @@ class Target:
 
 def _build_conninfo(job: FollowJob) -> str:
     """Return the connection string that leads through the tunnel to the old database. It contains the password."""
-    # If the cluster's leader dies, its session blocks the replication slot until wal_sender_timeout has passed.
+    # wal_sender_timeout is short because, if the cluster's leader dies, its session on the old server blocks the
+    # replication slot for that long.
     parameters = {
         "host": "127.0.0.1", "port": str(job.tunnel_port), "dbname": job.source_database, "user": import_name(job),
         "password": job.password, "options": f"{SOURCE_SESSION} -c wal_sender_timeout=30s",

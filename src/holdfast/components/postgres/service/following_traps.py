@@ -55,9 +55,10 @@ UNREPLICATED_DATA = {
 _REFUSALS = {
     Trap("tables without a key have a column that cannot be compared, such as json: {}", _ADD_KEY_REMEDY):
         "SELECT unnest(current_setting('holdfast.incomparable')::text[])",
-    Trap("replication cannot identify rows by a generated column, in: {}", _ADD_KEY_REMEDY):
+    Trap("replication cannot use a generated column to identify the rows of: {}", _ADD_KEY_REMEDY):
         f"{_TABLES} AND {IDENTITY_IS_GENERATED}",
-    Trap("triggers or rules would fire again on the copy, in: {}", "enable them without ALWAYS or REPLICA"):
+    Trap("triggers or rules of these tables would fire again in the cluster: {}",
+         "enable them without ALWAYS or REPLICA"):
         f"""{_TABLES} AND oid IN (SELECT tgrelid FROM pg_trigger WHERE tgenabled IN ('A', 'R')
             UNION SELECT ev_class FROM pg_rewrite WHERE ev_enabled IN ('A', 'R'))""",
     Trap("forced row security depends on roles, which are not imported: {}", "write the policies for PUBLIC"):
@@ -71,17 +72,18 @@ _REFUSALS = {
     Trap("{} is a standby", "import from its primary"): "SELECT 'the server' WHERE pg_is_in_recovery()",
     Trap("{} is fenced by a cutover", "to use it again, run ALTER DATABASE … RESET session_preload_libraries"):
         f"SELECT current_database() WHERE {IS_FENCED}",
-    Trap("with synchronous_standby_names = {}, commits could wait for the cluster", "name the standbys"):
+    Trap("with synchronous_standby_names = {}, commits could wait for the new cluster",
+         "replace * with the names of the standbys"):
         "SELECT setting FROM current_setting('synchronous_standby_names') AS setting WHERE strpos(setting, '*') > 0",
     **UNREPLICATED_DATA,
 }  # fmt: skip
 _WARNINGS = {
-    Trap("each UPDATE or DELETE scans the whole copy of these tables without a key: {}", _ADD_KEY_REMEDY):
+    Trap("these tables have no key, so each replicated UPDATE or DELETE needs a full scan: {}", _ADD_KEY_REMEDY):
         f"{_TABLES} AND {KEY_COLUMNS} IS NULL AND reltuples > 10000",
     Trap("the application will own these tables, and so bypass their row security: {}",
          "if it relies on the policies, run ALTER TABLE … FORCE ROW LEVEL SECURITY"):
         f"{_TABLES} AND relrowsecurity AND NOT relforcerowsecurity",
-    Trap("policies for particular roles are left out, in: {}", "write them for PUBLIC"):
+    Trap("these tables have policies for specific roles, which are not imported: {}", "write them for PUBLIC"):
         f"{_TABLES} AND NOT relforcerowsecurity AND {_HAS_ROLE_POLICY}",
     Trap("event triggers are left out: {}", "check that the application works without them"):
         f"SELECT evtname FROM pg_event_trigger WHERE NOT evtname ^@ '{NAME_PREFIX}'",
@@ -189,7 +191,7 @@ def examine(job: FollowJob, old: Shell, target: Target) -> Examination:
     source = Source(_choose_database(job, server), int(server.settings["port"]), server.bin_dir)
     summary = f"PostgreSQL {server.version}"
     if not OLDEST_VERSION <= server.version <= cluster.version:
-        trap = Trap(f"the cluster can follow PostgreSQL {OLDEST_VERSION} to {cluster.version} only", USE_DUMP_REMEDY)
+        trap = Trap(f"a live import supports only PostgreSQL {OLDEST_VERSION} to {cluster.version}", USE_DUMP_REMEDY)
         return Examination(source.database, source.port, summary, 0, refusals=(trap,))
     contents = records.parse(OldContents, old.run(source.sql(_CONTENTS_SQL)))
     refusals = _REFUSALS | _build_job_refusals(job, server, cluster)
@@ -234,18 +236,20 @@ def _build_job_refusals(job: FollowJob, server: OldServer, cluster: NewCluster) 
     """Return more entries like those of `_REFUSALS`, whose queries contain values of this particular import."""
     name, address = import_name(job), server.address or LOOPBACK
     return {
-        Trap("the fence needs session_preload_libraries, which is set for: {}", "set it in postgresql.conf instead"):
+        Trap("the cutover blocks logins with session_preload_libraries, but that setting is overridden for: {}",
+             "set it in postgresql.conf instead"):
             build_fence_bypass_sql(name),
         Trap("{} does not listen on an IPv4 address", "add localhost to listen_addresses"):
             f"SELECT 'the server' WHERE {not server.address}",
-        Trap("{} lets no new role log in", f"add the line: host all all {address}/32 scram-sha-256"):
+        Trap("{} would not let the import's role log in", f"add the line: host all all {address}/32 scram-sha-256"):
             f"""SELECT current_setting('hba_file') WHERE NOT EXISTS (SELECT FROM pg_hba_file_rules
             WHERE type ^@ 'host' AND database && ARRAY['all', current_database()::text]
             AND user_name && '{{all,/^{NAME_PREFIX}}}'
             AND auth_method IN ('scram-sha-256', 'md5', 'password', 'trust')
             AND CASE WHEN netmask IS NULL THEN address IN ('all', 'localhost', 'samehost', 'samenet')
                 WHEN family(netmask::inet) = 4 THEN '{address}' & netmask::inet = address::inet END)""",
-        Trap(f"{{}} leaves fewer than {NEEDED_SLOTS} for the import", "raise it, and restart PostgreSQL"):
+        Trap(f"{{}} is too low: the import needs {NEEDED_SLOTS} more than are now in use",
+             "raise it, and restart PostgreSQL"):
             f"""SELECT name FROM pg_settings WHERE setting::bigint - {NEEDED_SLOTS} < CASE name
                 WHEN 'max_wal_senders' THEN (SELECT count(*) FROM pg_stat_replication WHERE usename <> '{name}')
                 ELSE (SELECT count(*) FROM pg_replication_slots

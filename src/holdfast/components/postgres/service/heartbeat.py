@@ -21,7 +21,7 @@ from .wal import SEGMENT, segment_start_lsn
 SLOT = "other_site"
 # A report describes the history of at most this many timelines, the newest ones.
 MAX_TIMELINES = 64
-# The statements have their own timeout; this timeout is for a server that hangs.
+# The script sets its own statement_timeout, so this limit is reached only if the server hangs.
 TIMEOUT_S = 30.0
 # Writes a heartbeat on a leader, and returns the member's state as JSON. The script needs a replication connection,
 # because only IDENTIFY_SYSTEM reports the timeline that a standby replays.

@@ -15,7 +15,7 @@ TIMEOUT_S = 20.0
 
 
 def measure_keys(facts: MemberFacts) -> dict[str, float]:
-    """Return the used fraction of each key's range, for the keys that are closest to their end. Raises HostError."""
+    """Return the used fraction of each key's range, for the keys with the highest usage. Raises HostError."""
     # Names with special characters are skipped, because they are not safe in \connect. An application's database
     # never has such a name, as applications cannot create databases.
     query = rf"SELECT datname FROM pg_database WHERE {CONNECTABLE} AND {NO_TEMPLATE} AND datname ~ '^\w+$'"  # noqa: S608

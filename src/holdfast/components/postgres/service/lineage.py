@@ -70,6 +70,6 @@ def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     successor = next(later_timelines, lineage.successor)
     if lineage.last_heartbeat not in heartbeats or successor != lineage.successor:
         raise HostError(
-            f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at the "
+            f"these backups restore an abandoned timeline, not the data that host {lineage.successor[1]} had at the "
             "target time: use the other site's backups (see --from), or a time after this site's next full backup"
         )

@@ -7,6 +7,7 @@ FACTS is the file with this member's settings. INDEX is its index in the list of
 3. Rebuilds a replica that can no longer follow the leader.
 4. Records which installed extensions have no package on this host, for `holdfast status`.
 5. Switches over to a healthy replica if this member leads and its data is corrupt.
+6. Records which ID columns are closest to running out of values (`keys.py`).
 """
 
 import json
@@ -50,7 +51,7 @@ def main(facts_path: str, member_index: str) -> None:
             if strict_marker.exists() and time.time() - strict_marker.stat().st_mtime > STRICT_MODE_TIMEOUT_S:
                 with log_and_continue():
                     leave_strict_mode(facts, api)
-                    print("synchronous_mode_strict is as it was before the restore")
+                    print("synchronous_mode_strict was reset to its value from before the restore")
         if status.get("role") == "primary" and facts.corrupt_marker.exists():
             switch_to_healthy_replica(facts, api)
         elif is_leading_or_streaming(status):

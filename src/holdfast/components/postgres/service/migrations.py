@@ -1,4 +1,4 @@
-"""Record an application's releases in its database, and watch the locks of a migration there.
+"""Record an application's releases in its database, and watch the locks that its migrations take.
 
 migrations ENVIRONMENT USER list NAME            prints as JSON the application's releases, and when each was recorded
 migrations ENVIRONMENT USER note NAME RELEASE    records a release of the application

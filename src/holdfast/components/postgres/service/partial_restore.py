@@ -297,4 +297,4 @@ def load(production_data: Path, database: str, owner: str, dump_commands: Sequen
         if loader.wait():
             errors.seek(0)
             reason = " / ".join(errors.read().strip().splitlines()[-3:])
-            raise HostError(f"nothing was restored: {reason}; holdfast restore --beside opens a complete copy")
+            raise HostError(f"nothing was restored: {reason}; to inspect the backup, use holdfast restore --beside")

@@ -101,7 +101,7 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, stagg
     timeline = max(control.timeline, status.get("timeline") or 0)
     position = (timeline, max(replayed_lsns, default=control.checkpoint_lsn))
     if control.system_id != donor.system_id or position >= (donor.timeline, donor.lsn):
-        raise HostError("this member does not follow the leader, but is not rebuilt: the leader's data is not newer")
+        raise HostError("not rebuilding this member, although it does not replicate: the leader has no newer data")
     if is_stalled(awaited_segments):
         return "neither the leader nor the archive has the WAL that it needs next"
     has_usable_wal = replayed_lsns or any(awaited_segments) or wal.has_checkpoint(facts, control)

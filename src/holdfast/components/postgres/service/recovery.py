@@ -1,6 +1,7 @@
 """Point-in-time recovery of one data directory: a backup is put in place, and WAL is replayed up to the target.
 
-Steps whose duration grows with the data have no timeout here. Only the enclosing systemd unit can end them.
+Steps whose duration grows with the data have no fixed timeout here; the enclosing systemd unit limits them. The
+recovering server is also killed if it stalls.
 """
 
 import re
@@ -73,11 +74,11 @@ def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
 
 
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
-    """Return the current values of limits such as max_connections, which a standby must not have below its primary's.
+    """Return the current values of the limits that must be at least as high on a standby as on its primary.
 
-    The recovery uses these values instead of those in the backup. If it ran with higher values, all members would
-    need a restart afterwards. A max_prepared_transactions of 0 is left out, because older WAL may still contain
-    prepared transactions.
+    An example is max_connections. The recovery uses these values instead of those in the backup. If it ran with
+    higher values, all members would need a restart afterwards. A max_prepared_transactions of 0 is left out, because
+    older WAL may still contain prepared transactions.
     """
     limits = {name: str(parameters.get(name, default)) for name, default in STANDBY_LIMITS.items()}
     return {name: limit for name, limit in limits.items() if limit != "0"}
@@ -120,7 +121,7 @@ class Recovery:
             self._reserve_timeline_numbers(record)
         log = replay_to_target(partial(self._replay, archive_end.lineage), self._read_log, archive_end, up_to_gap)
         if ENDED_TOO_EARLY in log:
-            print("nothing was written after the recovery target, so it was reached by replaying all WAL")
+            print("all WAL was replayed, because nothing was written after the recovery target")
         if record and not record.timeline:
             refuse_used_timeline(read_newest_timeline(self.data), archive_end.segment)
         self._fetch_histories()

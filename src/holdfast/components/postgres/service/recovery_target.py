@@ -69,7 +69,7 @@ def list_restore_choices(
 
     Raises HostError.
     """
-    # ``next_leader`` is set once a restore has reached its result, and names the member that must start first.
+    # ``next_leader`` is empty until a restore has been accepted or rolled back, so this restore is unfinished.
     if pending_restore and not pending_restore.next_leader:
         if target == "undo":
             return [replace(pending_restore, is_cancelled=True)]
@@ -186,7 +186,8 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     other_site_ends_s = find_other_site_timelines(timeline_heartbeats, hosts, set(map(int, archived_timelines)))
     if not other_site_ends_s:
         remedy = "if the database is down, bring it back first: holdfast restore --latest"
-        raise HostError(f"the database has no record that the site of {folder} was ever in charge; {remedy}")
+        problem = f"the database has no record that the site whose backups are in {folder} was ever in charge"
+        raise HostError(f"{problem}; {remedy}")
     target_time = None if target == "latest" else datetime.fromisoformat(target).astimezone(UTC)
     record = with_time_target(record, target_time) if target_time else replace(record, target_args=("latest",))
     target_s = target_time.timestamp() if target_time else math.inf

@@ -14,7 +14,7 @@ from holdfast.host.errors import HostError
 SSL_REQUEST, GSSENC_REQUEST = (struct.pack("!II", 8, code) for code in (80877103, 80877104))
 # The server's own size limit for a startup message.
 STARTUP_MAX_BYTES = 10000
-# An authentication request (message type "R") begins with this code if it lists the SASL_AUTH_CODE mechanisms.
+# An authentication request (message type "R") begins with this code if it lists the server's SASL mechanisms.
 SASL_AUTH_CODE = struct.pack("!I", 10)
 
 

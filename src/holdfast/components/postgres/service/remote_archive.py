@@ -2,7 +2,7 @@
 
 That leader fetches the WAL from its own archive, and returns it through an SQL function. Only the role `rewinder` may
 call the function. The role gains no new access, because pg_rewind already requires it to read all the leader's files.
-This way no host needs the key to the other site's backups. With that key, a host could also delete those backups.
+This way no host needs the key to the other site's backups, which would also let it delete them.
 """
 
 import base64

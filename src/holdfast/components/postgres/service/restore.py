@@ -40,7 +40,8 @@ from .sessions import run
 PRIVATE_DIR = Path("/run/postgres-restore")
 # Patroni's dcs keys that a restore makes obsolete. Its keys `initialize`, `config` and `history` remain valid.
 OUTDATED_KEYS = ("leader", "status", "sync", "failover", "failsafe")
-# How long commits wait for a replica to receive the restored data. Rebuilding a replica may take hours.
+# How long commits wait for a replica to receive the restored data. The wait is limited because rebuilding a replica
+# may take hours.
 REPLICA_TIMEOUT_S = 60.0
 # How long to wait for a member to stop. It must be shorter than the timeout on the operator's side
 # (`HOLD_TIMEOUT_S` in `operations.py`).
@@ -95,7 +96,7 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
                 f"{reason}: fix that, or add --without-undo; {try_roll_back(facts, dcs, record)}"
             ) from error
         # Continue anyway: archiving may have failed because of the damage that this restore is meant to repair.
-        print(f"--undo may lack the last commits: {error}")
+        print(f"--undo may not be able to bring the last commits back: {error}")
         files.replace(facts.archived_marker, str(error))
     else:
         files.replace(facts.archived_marker, "")
@@ -111,7 +112,7 @@ def prepare_recovery(facts: MemberFacts) -> Recovery:
 def stop_server(facts: MemberFacts) -> None:
     """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises HostError."""
     pg_ctl = (f"{facts.bin_dir}/pg_ctl", "-D", facts.data)
-    # No timeouts here: `stop` has its own, and an interrupted `status` would be mistaken for "not running".
+    # No timeouts: `pg_ctl stop` has its own, and an interrupted `pg_ctl status` would be mistaken for "not running".
     if run(*pg_ctl, "status", timeout_s=FOREVER).ok:
         run(*pg_ctl, "stop", "-s", "-m", "fast", "-t", f"{STOP_TIMEOUT_S:.0f}", timeout_s=FOREVER).stdout_or_raise()
     # A killed server or host leaves this file behind, and other programs would conclude that the server runs.
@@ -224,7 +225,7 @@ def read_timeline_on_disk(data: Path) -> int:
 
 
 def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> dict[str, str]:
-    """Flush the restored data; return the dcs keys that make this member the leader."""
+    """Flush the restored data to disk; return the dcs keys that make this member the leader."""
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not record.is_only_member:
         # In strict mode, commits wait until a replica has the restored data too. The marker file keeps the earlier
@@ -263,7 +264,7 @@ def wait_for_replica(facts: MemberFacts) -> None:
     if not holds_within(
         lambda: any(member["state"] == "streaming" for member in list_members(api)), REPLICA_TIMEOUT_S
     ):
-        print(f"no replica streams after {REPLICA_TIMEOUT_S:g} s: the restore no longer waits for one")
+        print(f"no replica is streaming after {REPLICA_TIMEOUT_S:g} s: the restore continues without one")
     if Path(facts.strict_marker).exists():
         leave_strict_mode(facts, api)
 

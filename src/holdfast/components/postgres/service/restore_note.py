@@ -33,7 +33,7 @@ class RestoreRecord:
     - ``target_time``: the time of the recovery target, if it has one.
     - ``drop_description``: the dropped table or database, if the target is the moment just before a DROP.
     - ``planned_at``: when the target was determined.
-    - ``fork_line``: for a restore from another site's backups, the last line of this site's history file of
+    - ``fork_line``: for a restore from another site's backups, the last line of this site's history file for
       ``timeline``. That line records where the timeline began.
     - ``is_cancelled``: the operator has asked to cancel this unfinished restore.
 

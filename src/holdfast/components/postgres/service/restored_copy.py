@@ -61,7 +61,7 @@ LOW_RESOURCE_SETTINGS = {
     "max_connections": "20",
     "fsync": "off",
     "jit": "off",
-    # In the backup, the next three are sized for the leader's host.
+    # Override the next three, because their values in the backup are sized for the leader's host.
     "work_mem": "4MB",
     "maintenance_work_mem": "64MB",
     "max_wal_size": "1GB",
@@ -201,7 +201,7 @@ def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
         for name, query in queries.items():
             output = sql(data, name, query, choose_query_role(data, name))
             if output.partition("\n")[0] in FALSE_OUTPUTS:
-                raise HostError(f"the query that checks database {name} returned {output or 'nothing'!r}: {query}")
+                raise HostError(f"the test query for database {name} returned {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
     run_pg_tool(data, "pg_checksums", "--check", "-D", str(data))
     return VerificationResult(table_count, parse_last_commit_time(log))

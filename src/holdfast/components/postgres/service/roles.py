@@ -271,7 +271,7 @@ def apply(facts: MemberFacts, roles: Sequence[Role], local_commit: bool = False)
 
 
 def main(facts_path: str, verb: str, file: str) -> None:
-    """Run a verb; `check` exits with 1 if changes are pending."""
+    """Run the subcommand `apply` or `check`. `check` exits with 1 if changes are pending."""
     facts, roles = read_facts(facts_path), read_roles(file)
     if verb == "apply":
         apply(facts, roles)

@@ -184,7 +184,7 @@ def can_follow(member: SiteMember, own_report: Report, writer_report: Report) ->
     if standby.parse_history(own_report).system_id != standby.parse_history(writer_report).system_id:
         raise HostError("the other site has a different database, perhaps an empty one: this site keeps its data")
     if timeline := standby.find_timeline_collision(own_report, writer_report):
-        quarantine_data(facts, f"both sites have written a timeline {timeline}")
+        quarantine_data(facts, f"the two sites have different histories for timeline {timeline}")
         return False
     can_catch_up = member.remote_fetch_command and member.catch_up.can_continue(
         own_report, writer_report, time.monotonic()
@@ -255,8 +255,8 @@ def reconcile_forever(member: SiteMember) -> None:
 def may_start_patroni(member: SiteMember) -> bool:
     """Return whether Patroni may start, because this site is either in charge or a standby cluster.
 
-    If neither holds and the other site is in charge, this function fences this site. Without the fence, a new site
-    would bootstrap a database of its own.
+    If the other site is in charge and this site is not a standby cluster yet, this function fences it. Without the
+    fence, a new site would bootstrap a database of its own.
     """
     if Path(site_state.IN_CHARGE).exists():
         return True
@@ -282,7 +282,7 @@ def clone(member: SiteMember) -> None:
             argv = [f"{facts.bin_dir}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt_marker)
             os.execve(argv[0], argv, environment)  # noqa: S606
-    raise HostError("this site is in charge, so its members clone its own leader, not the other site")
+    raise HostError("this site is in charge, so its members must be cloned from its leader, not from the other site")
 
 
 def fetch(member: SiteMember, name: str, path: Path) -> bool:

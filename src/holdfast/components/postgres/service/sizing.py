@@ -22,7 +22,7 @@ def _floor_power_of_two(number: int) -> int:
 
 
 def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
-    """Return how much WAL replication slots may retain: at most a third of the space available to WAL.
+    """Return the limit on the WAL that replication slots retain: at most a third of the space available to WAL.
 
     The rest is left for the tables and for further WAL: PostgreSQL enforces the limit only at the next checkpoint.
     """

@@ -4,7 +4,7 @@ The program does the following, in this order:
 
 - It removes a stale postmaster.pid. After a power cut another process may have that PID, and PostgreSQL would refuse
   to start.
-- It waits while the disk is full, because a rewind would fail.
+- It removes a killed server's temporary files, and waits while the disk is full, because a rewind would fail.
 - It disables a data directory whose rewind was interrupted, because the data may be inconsistent. The member is
   then rebuilt.
 - It waits during a restore, so that no member starts with the data that is being replaced. It then deletes the data

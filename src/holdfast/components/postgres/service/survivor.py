@@ -87,7 +87,7 @@ def assess(facts: MemberFacts) -> None:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare_with_archive(segments[0].name, archive.segment))
     for location_and_error in archive.repository_errors:
-        print(f"not compared with the repository on {location_and_error}")
+        print(f"this copy could not be compared with the repository on {location_and_error}")
 
 
 def compare_with_archive(local_segment: str, archived_segment: str) -> str:
@@ -103,9 +103,9 @@ def compare_with_archive(local_segment: str, archived_segment: str) -> str:
             "that WAL is replayed first"
         )
     return (
-        f"THE ARCHIVE IS AHEAD: another member led later (the archive ends at {archived_segment}, this copy at "
-        f"{local_segment}). The newer WAL is replayed if this copy can follow its timeline; otherwise that WAL "
-        "stays in the backups, where holdfast restore can reach it"
+        f"THE ARCHIVE IS AHEAD: another member became the leader later (the archive ends at {archived_segment}, "
+        f"this copy at {local_segment}). The newer WAL is replayed if this copy can follow its timeline; otherwise "
+        "that WAL stays in the backups, where holdfast restore can reach it"
     )
 
 
@@ -126,7 +126,7 @@ def detach(facts: MemberFacts) -> None:
         parameters = {"restore_command": archive.restore_command}
         Recovery(facts.bin_dir, data, Path(private_dir), facts.archive_program, parameters).promote(timelines)
     if last_commit_time := find_last_commit_time(facts, list_written_segments(facts)):
-        print(f"the database continues after its commit of {last_commit_time}")
+        print(f"the database continues from its last commit, made at {last_commit_time}")
 
 
 if __name__ == "__main__":

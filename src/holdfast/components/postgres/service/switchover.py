@@ -132,11 +132,11 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
     if config.get("primary_start_timeout") != 0:
         return "primary_start_timeout is not 0, so a leader that stopped would be started again"
     if not voters or any(member not in streaming_replicas for member in voters):
-        return "not all replicas that may vote are streaming"
+        return "not all replicas that could be elected are streaming"
     if any(not isinstance(member.get("lag"), int) or member["lag"] > MAX_LAG_BYTES for member in streaming_replicas):
         return "a replica is far behind"
     if candidate and candidate not in [member["name"] for member in voters]:
-        return f"{candidate} has no vote"
+        return f"{candidate} is not eligible for election"
     return ""
 
 

@@ -1,9 +1,9 @@
 """restic-files: back up and restore the files of the applications on a server.
 
-restic-files run [--shared] back up each application here to every repository; fails if none accepts the backup.
+restic-files run [--shared] back up this host's applications to every repository; fails if all repositories fail.
                             --shared: include the shared folders that another host usually backs up
 restic-files upkeep         back up to each repository whose hourly backup is due; fails if any repository fails.
-                            Applies the retention to the repositories that this host maintains
+                            Also expires old backups in the repositories that this host maintains
 restic-files check          verify the repositories that this host maintains, once a week
 restic-files mend FOLDER    repair a repository on this host after a killed process or a power cut
 restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clients when the disk is nearly full
@@ -16,11 +16,11 @@ restic-files restore APP TARGET [--missing]   restore the files of an applicatio
                             or latest, or undo. --missing: leave existing files untouched
 
 For databases that make their own backups (OWNER is the name of the database):
-restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   store a command's output, unless it fails
+restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   store its output if COMMAND succeeds
 restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
 restic-files kept OWNER     list the stored outputs (streams) of a database in every repository, as JSON
 restic-files bring REPOSITORY ID NAME   print the contents of one stream
-If the cluster has several database layers, --layer=NAME selects the repositories of any layer but the first.
+These use the repositories of the first database layer. To select another layer, add --layer=NAME.
 
 To read another site's folder in the off-site storages, add --from FOLDER to `list`, `kept` or `bring`, or give
 `restore` the target as TARGET@FOLDER.

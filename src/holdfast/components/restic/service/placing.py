@@ -120,7 +120,8 @@ def copy_into_volume(
 ) -> None:
     """Remove ``deleted_paths``, then move the staged files into the folder of a volume. Raises HostError.
 
-    The files have several owners, so root moves them. The command prefix ``wrapper`` must disable symlinks.
+    The files have several owners, so root moves them. The command prefix ``wrapper`` must therefore prevent
+    symlinks from being followed.
     """
     # Never delete the subfolder `CONTENTS`, even if the backup lacks it: running containers have it mounted.
     paths = b"".join(os.fsencode(path) + b"\0" for path in deleted_paths if Path(path) != folder / CONTENTS)

@@ -44,7 +44,7 @@ def prune(repository: Repository, *options: str) -> None:
         except HostError as error:
             link_all(spare_packs, packs)
             restic(repository, LONG_LOCK_WAIT, "repair", "index")
-            raise HostError(f"{repository.label} is damaged, and nothing is pruned: {error}") from None
+            raise HostError(f"{repository.label} is damaged, so the prune was undone: {error}") from None
     shutil.rmtree(spare_packs)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 KEYS = Path("/etc/restic/signing")
-# The faults of a snapshot. Each completes the sentence "backup ID …".
+# What can be wrong with a snapshot. Each text completes the sentence "backup ID …".
 INCOMPLETE = "is incomplete: some files could not be read"
 REPAIRED = "was rewritten, and may have lost damaged data"
 UNSIGNED = "is not signed by a host of its application"

@@ -266,7 +266,7 @@ def lock_option(repository: Repository) -> str:
 
 
 def remove_stale_locks(repository: Repository) -> None:
-    """Remove the locks of this host's dead processes, and other locks that are half an hour old. Raises HostError.
+    """Remove the locks of this host's dead processes, and any lock older than half an hour. Raises HostError.
 
     restic tests a local lock by signalling its PID, which could kill an unrelated process that has reused the PID.
     So restic runs in a new PID namespace, where every lock of this host seems to belong to a dead process. The
@@ -324,7 +324,7 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
 
 
 def with_receipts(backup: Snapshot, attachments: Sequence[Snapshot], repository: Repository) -> Snapshot:
-    """Return a backup of files with its ``fault`` set: unsigned, incomplete or none, according to its receipts."""
+    """Return a file backup whose ``fault`` reflects its receipts: unsigned, incomplete, or no fault."""
     fault = backup.fault or receipts.UNSIGNED
     for receipt in attachments:
         # A host without the signing key trusts the receipts of a remote repository. That is safe: such a host only

@@ -53,7 +53,7 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
     """On a new server, restore the empty folders of an application.
 
     With ``may_be_empty``, repositories that do not answer are ignored, so the folders may stay empty.
-    Raises HostError while it is unknown whether backups exist: an empty folder must not be served or backed up then.
+    Raises HostError if it is unknown whether backups exist, so that no empty folder is served or backed up.
     """
     application = read_settings().applications[name]
     empty_folders = tuple(
@@ -66,7 +66,8 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         notes = [note for source in sources for note in restore_folders(*source, only_missing=False, was_empty=True)]
         notes += add_newer_files(name, sources, math.inf, only_missing=False)
         backup_time = format_utc_second(choice.backup.started_at)
-        print(f"the files of {name} are those of {backup_time}, from {choice.repository.label}", *notes, sep="; ")
+        message = f"the files of {name} were restored from the backup of {backup_time} on {choice.repository.label}"
+        print(message, *notes, sep="; ")
     set_restore_status(name)
     start_upkeep()
 
@@ -115,9 +116,9 @@ def refuse_unverified(sources: Iterable[RestoreSource]) -> None:
         if is_unverified(backup):
             raise HostError(
                 f"backup {backup.id} of {format_utc_second(backup.started_at)} on {repository.label} {backup.fault}. "
-                f"Holdfast 1.0.0 signed no backups. If you trust this one, run this on {read_settings().host}, and "
-                f"try again: touch {ROOT}/accept-{backup.id}; to let a new server start with empty folders instead, "
-                f"run: touch {ROOT}/reject-{backup.id}"
+                "(Backups made by Holdfast 1.0.0 are never signed.) If you trust this backup, run this command on "
+                f"{read_settings().host}, and try again: touch {ROOT}/accept-{backup.id}; to let a new server start "
+                f"with empty folders instead, run: touch {ROOT}/reject-{backup.id}"
             )
 
 
@@ -213,7 +214,7 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     is_resumed = read_progress().interrupted_restore == name
     if undo_backup and not site_folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
-        finish_restore(name, f"nothing was restored: the files of {name} are those of {backup_time} already")
+        finish_restore(name, f"nothing was restored: the files of {name} already match the backup of {backup_time}")
         return
     # For another site's backup, a dry run shows whether the files already match: `restic diff` cannot compare
     # snapshots of different repositories.
@@ -234,8 +235,8 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     set_restore_status(name)
     if target == UNDO:
         update_progress(undo_saved_at=undo_times | {name: saved_at})
-    relation = "were compared with" if only_missing else "are"
-    message = f"the files of {name} {relation} those of {backup_time}, from {repository.label}"
+    action = "compared with" if only_missing else "restored from"
+    message = f"the files of {name} were {action} the backup of {backup_time} on {repository.label}"
     finish_restore(name, "; ".join((message, *notes)))
 
 
@@ -247,7 +248,7 @@ def resolve_target(name: str, target: str, latest_time: float, site_folder: str)
     if choices := [choice for choice in (regular_backup, undo_backup) if choice]:
         return max(choices, key=choice_rank)
     errors = "".join(f"; {listing.error}" for listing in listings if listing.error)
-    raise HostError(f"no backup of this host's files of {name} is that old{errors}")
+    raise HostError(f"none of the backups of {name}'s files for this host is that old{errors}")
 
 
 def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> Snapshot | None:
@@ -287,7 +288,7 @@ def finish_restore(name: str, message: str) -> None:
 def path_before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
     """Return the path that a shared folder had before it was shared, if a backup's ``paths`` include it; else "".
 
-    A shared folder is named APPLICATION+FOLDER, or just APPLICATION if FOLDER is the name of its mount point.
+    A shared folder is named APPLICATION+FOLDER, or just APPLICATION if FOLDER has the same name as the mount point.
     """
     if folder not in application.shared_folders or folder in application.volumes:
         return ""
@@ -341,7 +342,7 @@ def restore_folders(
     for folder in application.folders:
         backup_path = folder if folder in backup.paths else path_before_sharing(folder, application, backup.paths)
         if not backup_path:
-            notes.append(f"but that backup lacks {folder}, which is unchanged")
+            notes.append(f"{folder} is not in that backup, and was left unchanged")
             continue
         options: tuple[str, ...] = ("--overwrite=never",) if only_missing else ("--overwrite=always",)
         if delete and not only_missing:
@@ -351,7 +352,8 @@ def restore_folders(
             # nothing, because the files that it lacks may come from other hosts.
             options = ("--overwrite=always" if was_empty else "--overwrite=never",)
             notes.append(
-                f"but {backup_path} was not shared then: only missing files were restored, those of {backup.host}"
+                f"{backup_path} was not shared at that time, so only missing files were restored, "
+                f"from the copy that {backup.host} had"
             )
         # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
         restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{backup_path}")

@@ -1,4 +1,4 @@
-"""Retention: which backups of files, and which streams of databases, have expired.
+"""Retention: decide which file backups and database streams have expired.
 
 A stream is a snapshot that holds a database's full backup or one of its binlog files; see `streams.py`.
 
@@ -35,7 +35,7 @@ def expire(repository: Repository) -> None:
     all_snapshots = list_snapshots(repository)
     prune_times = read_progress().pruned_at
     # `retention_start` extends the retention by the long gaps between ``clean_times``, so that an outage expires no
-    # backups. A full repository gets no such extension, because backups can resume only after old ones have expired.
+    # backups. If the repository is out of space, skip that extension: new backups need the space of the old ones.
     clean_times = [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
     if refusal_reason(repository):
         clean_times = []

@@ -58,7 +58,7 @@ class RunningBackup:
 def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s: float) -> RunningBackup:
     """Start the backup of the application ``name`` in a background thread.
 
-    For ``overdue_after_s``, see `OVERDUE_AFTER_S`.
+    This host also backs up the shared folders if their usual host has not done so for ``overdue_after_s``.
     """
     backup = RunningBackup(time.time())
 
@@ -199,7 +199,7 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     for repository in (*read_settings().database_repositories, *read_settings().file_repositories):
         may_be_locked = not repository.holds_databases and (running_backups or repository.label in failures)
         try:
-            # Retention always runs on a full repository, to free space.
+            # If the repository is out of space, expire backups even though it may be locked.
             if repository.is_maintained_here and (not may_be_locked or refusal_reason(repository)):
                 expire(repository)
         except HostError as error:

@@ -35,7 +35,7 @@ def upload(
     """
     repository = find_database_repository(label, layer)
     tag_list = ",".join((f"of={database}", f"what={kind}", *tags))
-    # Remove the storage's credentials from the command's environment, because it may switch to an untrusted user.
+    # Remove the storage's credentials from the command's environment, as the command may run as an untrusted user.
     unset_options = (f"--unset={variable}" for variable in (*repository.environment, *repository.secrets))
     source_args = ("--stdin-filename", name, "--stdin-from-command", "--", "env", *unset_options, *command)
     # A binlog upload does not wait long for a locked repository, because the next run repeats it anyway.

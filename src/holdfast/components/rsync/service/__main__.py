@@ -28,8 +28,8 @@ from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
 # These files lie at the top of the shared folder, where only root can write.
 STATE_FILE, LOCK_FILE = Path(".mirror.json"), Path(".mirror.lock")
-# The wait after closing the folder or taking the lock. Other hosts cache modes and small files for a second, and
-# writes that are in progress need time to finish.
+# The wait after closing the folder or taking the lock. Other hosts cache permissions and small files for a second,
+# and writes that are in progress need time to finish.
 SETTLE_S = 3.0
 # The pause between two passes of rsync.
 PAUSE_S = 5.0
@@ -104,7 +104,7 @@ def take_step(
         state = replace(state, origin=origin_of(source), generation=generation)
     if step is Step.COPY:
         return replace(state, is_following=True, copied_until=started_at)
-    # The remaining steps open the folder. After a forced failover, its version counter restarts at 0.
+    # The remaining steps open the folder. After a forced failover, the counter in its generation restarts at 0.
     generation = (term.number, 0) if term.lost else state.generation
     return FolderState(term.number, last_open_term=term.number, origin=state.origin, generation=generation)
 

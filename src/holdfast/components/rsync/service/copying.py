@@ -94,7 +94,7 @@ class MirrorSettings:
 
 @dataclass(frozen=True, slots=True)
 class PassHistory:
-    """The earlier passes over one folder.
+    """What is remembered of the earlier passes over one folder.
 
     - ``full_pass_ended_s``: when the last full pass ended (`time.monotonic`).
     - ``full_pass_duration_s``: how long that pass took.
@@ -238,8 +238,8 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
         # If the quick pass fails, make a full one. Copying a list of files can fail where a full pass succeeds, such
         # as for a name that has both a backslash and a wildcard.
         with suppress(RsyncError):
-            # Copy the files of the last pass again, because the comparison of the local copies misses a change that
-            # came within two seconds of the previous one.
+            # Copy the files of the last pass again, because comparing the local copies misses a file that changed
+            # twice within two seconds.
             copied_changes = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated_paths))
             return replace(history, updated_paths=copied_changes.updated) if copied_changes else None
     started_s = time.monotonic()
@@ -345,7 +345,7 @@ def _prune_replaced(on_tick: Callable[[], object]) -> None:
     for folder in REPLACED_FOLDER.glob("[0-9]*"):
         if folder.name < _format_hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
-    # Check the size only once an hour, because that examines every replaced file.
+    # Checking the size examines every replaced file, so do it only once an hour, before that hour's folder exists.
     if not (REPLACED_FOLDER / _format_hour(time.time())).exists():
         _limit_replaced_size(on_tick)
     for folder in (*REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*/*"), *REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*")):

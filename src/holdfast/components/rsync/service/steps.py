@@ -28,7 +28,7 @@ class FolderState:
     - ``copied_until``: when the last complete copy began (Unix time).
     - ``last_open_term``: the last term in which this site was in charge.
     - ``origin``: a random id that a newly created folder gets. A site that copies a folder adopts its origin.
-    - ``generation``: a version number, which is adopted in the same way. The site in charge increments it
+    - ``generation``: a version number, which a site also adopts when it copies. The site in charge increments it
       only after the other site has adopted it. So a source with a lower generation than its copy must have been
       rolled back.
     """
@@ -112,8 +112,8 @@ def next_step(
         return Step.WAIT, ()
     if not is_in_charge:
         return Step.COPY, sources
-    # This site is taking over. The position in the other site's report is that site's ``last_open_term``. If a switch
-    # was reverted halfway, the other folder has not been open since this one was closed, so no copy is needed.
+    # This site is taking over. It copies only if the other folder was open more recently than this one, which is not
+    # the case if a switch was reverted halfway. A report's ``position`` holds that site's ``last_open_term``.
     if current_reports[sources[0]].position > [state.last_open_term]:
         return Step.COPY_AND_OPEN, sources
     return Step.OPEN, ()

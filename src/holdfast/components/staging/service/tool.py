@@ -197,7 +197,7 @@ def fill(settings: StagingSettings, settings_path: str, dump_argv: Sequence[str]
         unit_options = (f"--unit={unit}" for unit in settings.units)
         journal = commands.run(("journalctl", "-o", "cat", "-n", "8", *unit_options), 60.0)
         raise HostError(f"the copy has its data, but does not start:\n{journal.stdout.strip()}")
-    print("the copy runs")
+    print("the copy is running")
 
 
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:

@@ -1,6 +1,6 @@
 """Configure this host's sentinel: cache-tool sentinel SETTINGS start|timing
 
-start   before it starts: write its configuration from the base file and its saved state
+start   before the sentinel starts: write its configuration from the base file and its saved state
 timing  while it runs: set its polling intervals
 """
 

@@ -1,6 +1,6 @@
 """Manage this host's cache server: cache-tool server SETTINGS start|await-copy|reload
 
-start       before it starts: write its configuration file, which names the primary to follow
+start       before the server starts: write its configuration file, which names the primary to follow
 await-copy  if it started as an empty replica: wait until it has the data, then allow its promotion
 reload      make it reread its certificates and passwords
 
@@ -21,7 +21,7 @@ from holdfast.host.waiting import polls
 
 from .cache import USER, Cache, query_all, read_cache
 
-# Log messages which show that the previous start could not read the data.
+# Log messages which show that the server could not read its data at its previous start.
 DAMAGE_PATTERN = (
     "Bad file format reading|Unrecoverable error|MANIFEST FILE ERROR|Unable to obtain the AOF file"
     "|Unexpected end of file"
@@ -104,7 +104,7 @@ def require_empty_peers(cache: Cache) -> None:
             return
     if 2 * len(silent_peers) >= len(cache.settings.servers):
         raise HostError(
-            f"this server is empty, and {', '.join(silent_peers)} may have the data: start the cache there"
+            f"this server is empty, and {', '.join(silent_peers)} may have the data: start the cache server there"
         )
 
 
@@ -137,7 +137,7 @@ def require_current_copy(cache: Cache) -> None:
     if any(difference_s > 0 for difference_s in replicas_ahead_s):
         raise HostError("this server's data are older than a replica's: waiting for the sentinels to fail over")
     if needs_answer and not replicas_ahead_s:
-        raise HostError(f"{', '.join(cache.other_servers)} may have newer data: start the cache there")
+        raise HostError(f"{', '.join(cache.other_servers)} may have newer data: start the cache server there")
 
 
 def _seconds_ahead(replica: Mapping[str, str], written_at: int) -> float:

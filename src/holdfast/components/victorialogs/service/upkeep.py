@@ -206,7 +206,7 @@ def prune(folder: Path, days: int, quota_bytes: int, now_s: float) -> None:
 
 
 def main() -> None:
-    """Fetch missing lines, then archive finished hours. A dead server is tried again in the next run."""
+    """Fetch missing lines, then archive finished hours. An unreachable server is tried again in the next run."""
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "upkeep.json").read_text())
     server = LogServerClient(settings["own"], folder)
@@ -214,16 +214,16 @@ def main() -> None:
         try:
             backfill(LogServerClient(sys.argv[2], folder), server)
         except (OSError, HTTPException) as error:
-            sys.exit(f"its log lines did not reach {sys.argv[2]}: {error}. Apply again when both servers run")
+            sys.exit(f"cannot copy the log lines to {sys.argv[2]}: {error}. Apply again when both log servers are up")
         return
     for address in settings["others"]:
         other_server, host = LogServerClient(address, folder), address.partition(":")[0]
         try:
             end_times = {source: newest_s - SETTLED_S for source, newest_s in server.fetch_newest_times().items()}
             if copied_count := copy_missing_lines(server, other_server, end_times):
-                print(f"{copied_count} lines that were missing here came from {host}", flush=True)
+                print(f"copied {copied_count} missing log lines from {host}", flush=True)
         except (OSError, HTTPException) as error:
-            print(f"the lines here cannot be compared with those of {host}: {error}", flush=True)
+            print(f"cannot compare this server's log lines with those on {host}: {error}", flush=True)
     if archive := settings["archive"]:
         try:
             archive_hours(server, Path(archive["folder"]), time.time())

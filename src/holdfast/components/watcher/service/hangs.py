@@ -92,7 +92,9 @@ def watch_greetings(local: LocalDatabase) -> None:
         if pid == 0 or answers_greeting(local, pid, HUNG_S) or answers_greeting(local, pid, GREETING_RETRY_S):
             record_success(local, "greeting")
         elif local.pid == pid:
-            kill_database(local, pid, "greeting", f"has greeted nobody for {HUNG_S + GREETING_RETRY_S:g} s")
+            kill_database(
+                local, pid, "greeting", f"has answered no new connection for {HUNG_S + GREETING_RETRY_S:g} s"
+            )
 
 
 def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:

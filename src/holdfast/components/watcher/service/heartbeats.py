@@ -43,7 +43,7 @@ class Heartbeats:
     - ``pause_count``: how often this host was paused.
     - ``resumed_at``: the end of this host's last pause that was long enough for its peers to doubt it.
     - ``fenced_peer``: the peer that this host has fenced; "" for none.
-    - ``peer_trouble``: an event that is set while a peer is silent or no majority is reached. Threads wait for it.
+    - ``peer_trouble``: an event that is set while a peer is silent, or while this host cannot reach a majority.
     """
 
     def __init__(self, settings: WatcherSettings) -> None:
@@ -219,7 +219,7 @@ def check_silent_databases(heartbeats: Heartbeats, settings: WatcherSettings, co
             url = f"https://{heartbeats.peers[name]}:{database.api_port}"
             if name == heartbeats.fenced_peer or not _api_responds(url, database.status_path, context):
                 continue
-            # The fence may have been raised meanwhile.
+            # Check again: the peer may have been fenced during the request.
             if name != heartbeats.fenced_peer:
                 heartbeats.record_reply(name)
         time.sleep(HEARTBEAT_S)

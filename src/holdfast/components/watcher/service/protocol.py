@@ -121,7 +121,7 @@ def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations
             puts=((f"our:{DOUBTS}{this_host.name}", _encode_watcher_key(leader.name, leader.revision)),),
             uses_lease=True,
         )
-        return Decision("doubt", f"{leader.name}, which leads, gives no sign of life here", txn)
+        return Decision("doubt", f"this host gets no sign of life from the leader, {leader.name}", txn)
     if reason := _reason_to_wait(this_host, snapshot, observations):
         return Decision("rest", reason)
     if this_host.name in _voters(snapshot):
@@ -142,7 +142,7 @@ def _reason_to_await_lease(this_host: HostIdentity, snapshot: Snapshot) -> str:
     if not this_host.is_synchronous:
         return f"{name} is silent, but commits wait for no replica: failover is safe only after its lease expires"
     if sync is None or not sync.voters:
-        return f"{name} is silent, but it wrote alone: no other host has all of its commits"
+        return f"{name} is silent, but it had no synchronous replica: no other host has all of its commits"
     if sync.leader != name:
         return f"{name} is silent, but has not yet published its synchronous replicas"
     return ""
@@ -155,12 +155,14 @@ def _reason_to_wait(this_host: HostIdentity, snapshot: Snapshot, observations: O
     doubts = _current_doubts(this_host, snapshot)
     answer = snapshot.answers.get(leader.name, MISSING_KEY)
     if leader.name not in observations.gone_hosts or not observations.is_answer_overdue:
-        return f"{leader.name} is doubted: it may still answer"
+        return f"{leader.name} is silent, but may still answer"
     if len(doubts) <= len(this_host.hosts) // 2:
-        return f"only {_join_names(doubts)} cannot reach {leader.name}: no majority of {len(this_host.hosts)} hosts"
+        return (
+            f"only {_join_names(doubts)} cannot reach {leader.name}: not a majority of {len(this_host.hosts)} hosts"
+        )
     first_doubt_revision = min(doubt.revision for doubt in doubts.values())
     if answer.leader_revision == leader.revision and answer.revision > first_doubt_revision:
-        return f"{leader.name} answers through the dcs: it is alive, only cut off from here"
+        return f"{leader.name} answers through the dcs: it is alive, but cut off from this host"
     return ""
 
 

@@ -27,14 +27,14 @@ NO_MAJORITY_S = 0.8
 STEP_S, IDLE_STEP_S = 0.05, 0.2
 # How often a self-fenced or deposed leader asks its manager for the database's role.
 ROLE_POLL_S = 0.5
-# After this host has lost the leader key, its manager gets this long to stop the database, before this service does.
-# That is enough for a working manager, and shorter than an election. But if another host became the leader while this
+# After this host has lost the leader key, Patroni gets this long to stop the database; then this service stops it.
+# That is enough for a working Patroni, and shorter than an election. But if another host became the leader while this
 # one was paused, the database is stopped at once.
 DEPOSED_GRACE_S = 1.0
 # The database is stopped once clients have been blocked for this long, because the peers are presumably electing a
 # new leader. It is not stopped if a peer was reached in that time, or if this host was paused.
 STOP_AFTER_S = 0.5
-# A leader that reaches the dcs but no majority of the hosts resigns after 3 s. Transient faults are shorter.
+# A leader that reaches the dcs but no majority of the hosts resigns after 3 s, which outlasts transient faults.
 # The first NO_MAJORITY_S of that time pass before the loss of the majority is noticed.
 ISOLATED_S = 3.0 - NO_MAJORITY_S
 # The role and state in which a former leader may serve clients again. A streaming replica has discarded any commits
@@ -43,7 +43,7 @@ STREAMING_REPLICA = ("replica", "streaming")
 
 
 class SelfFencing:
-    """The state that decides whether clients are blocked from this host's database. Times are monotonic.
+    """Decides whether to block clients from this host's database. Times are monotonic.
 
     - ``is_leading``: the database has been the leader, and has not been seen as a streaming replica since.
     - ``is_deposed``: the dcs no longer names this host as the leader.

@@ -58,7 +58,7 @@ class Watcher:
         self.fence: Fence | None = None
         self.fenced_since = self.backoff_until = self.fence_checked_at = self.dcs_read_at = self.reported_at = 0.0
         self.is_fence_verified = False
-        # The leader's name and the revision of the leader key in this host's current doubt; ("", 0) without one.
+        # The leader that this host doubts, as (name, revision of the leader key); ("", 0) if it doubts none.
         self.doubted_leader: tuple[str, int] = ("", 0)
         self.doubted_at = 0.0
         self.last_message, self.last_reason = "", ""
@@ -97,7 +97,9 @@ class Watcher:
             if self._step(Observations()).action not in ("retract", "unfence"):
                 break
         if self.fence:
-            self.log(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
+            self.log(
+                f"stopping; the fence against {self.fence.target} stays, because that host was deposed as leader"
+            )
 
     def _is_decision_pending(self) -> bool:
         leader = self.snapshot.leader
@@ -300,6 +302,10 @@ class Watcher:
             ("stops_total", "Times this service itself was paused.", heartbeats.pause_count),
             ("process_deaths_total", "Observed exits of the database's process.", local.death_count),
             ("kills_total", "Times the database was killed because it hung or was cut off.", local.kill_count),
-            ("store_leader_moves_total", "Times the dcs's leader was moved away.", local.dcs_leader_moves),
-            ("manager_turns_total", "Times the failover manager was sent to the local dcs.", local.manager_redirects),
+            ("store_leader_moves_total", "Times the dcs leader was moved off this host.", local.dcs_leader_moves),
+            (
+                "manager_turns_total",
+                "Times the failover manager was moved to the local dcs.",
+                local.manager_redirects,
+            ),
         ]

@@ -188,7 +188,7 @@ def describe_difference(settings: TunnelSettings) -> str:
     # The kernel drops routes when the interface goes down, and does not restore them.
     missing_routes = [network for network in settings.routes if not _run("ip", "route", "show", network, "dev", name)]
     if missing_routes:
-        return f"{name} lacks the route to {missing_routes[0]}, the other site"
+        return f"{name} lacks the route to the other site's network {missing_routes[0]}"
     return ""
 
 

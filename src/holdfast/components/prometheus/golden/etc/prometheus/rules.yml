@@ -146,7 +146,7 @@
      },
      "annotations": {
       "what": "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
-      "remedy": "holdfast host patch; holdfast status names the packages",
+      "remedy": "run holdfast host patch; holdfast status lists the affected packages",
       "runbook": "holdfast runbook securityupdatesoverdue"
      }
     },
@@ -160,7 +160,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
-      "remedy": "holdfast host patch; holdfast status names the packages",
+      "remedy": "run holdfast host patch; holdfast status lists the affected packages",
       "runbook": "holdfast runbook vulnerabilityexploited"
      }
     },
@@ -174,7 +174,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
-      "remedy": "holdfast host patch; holdfast status names the packages",
+      "remedy": "run holdfast host patch; holdfast status lists the affected packages",
       "runbook": "holdfast runbook vulnerabilityremote"
      }
     },
