@@ -1,7 +1,7 @@
 """The peak memory and tasks of each unit that has a memory limit, at the reference size of `benchmarks.sizes`.
 
 One cluster has both databases, shared files, backups, logs and metrics. Its processes are sampled from outside, so
-the limits need not be in force on this computer. A run takes about an hour and 50 GB of disk space.
+the limits need not be in force on this computer. A run takes about an hour and 80 GB of disk space.
 """
 
 import argparse
@@ -31,14 +31,15 @@ from holdfast.components.dashboard.service.web import MAX_CONNECTIONS
 TITLE = "Resource limits"
 INTRODUCTION = """\
 `python -m benchmarks.limits`: the peaks of each unit with a memory limit, in a cluster with the larger data sizes
-above. Memory is without the page cache, which the kernel can reclaim."""
+above, during load, a flood of log lines, imports, backups, staging and restores. Memory is without the page cache,
+which the kernel can reclaim. Builds, and the three helpers that answer one request of another host, did not run."""
 SPEC = f"""\
 name: limits
 hosts: {{a: 10.78.4.11, b: 10.78.4.12, c: 10.78.4.13}}
 layers:
   edge: {{vip: 10.78.4.100}}
   app: {{domains: [shop.example.org], source: shop, command: python3 -m shop, packages: [PACKAGES],
-    database: database}}
+    database: database, workers: {{single: {{command: sleep infinity, single: true}}}}}}
   orders: {{kind: app, domains: [orders.example.org], {IDLE_APP}, database: database}}
   album: {{kind: app, domains: [album.example.org], {IDLE_APP}, database: maria, files: [uploads]}}
   database: {{}}
@@ -50,7 +51,7 @@ layers:
   metrics: {{}}
 """
 SAMPLE_S, STEP_TIMEOUT_S = 1.0, 3600.0
-REFERENCE_DATA_GB = 50
+REFERENCE_DATA_GB = 80
 # Just below journald's rate limit of 2,000 lines a second, for a minute.
 LOG_FLOOD = "for second in $(seq 60); do head -c 270000 /dev/urandom | base64 -w 200; sleep 1; done | systemd-cat"
 # Matches the cgroup of a unit in a lab machine, and the unit's name.
@@ -66,11 +67,9 @@ class UnitPeak:
     tasks_max: str
     memory_mib: float = 0.0
     tasks: int = 0
-    # The step in which the memory was at its peak.
-    step: str = ""
 
 
-def record_usage(peaks: dict[str, UnitPeak], step: str, pids: Iterable[str]) -> None:
+def record_usage(peaks: dict[str, UnitPeak], pids: Iterable[str]) -> None:
     """Raise the peaks of the limited units to what their processes use now."""
     for (_, unit), members in _group_by_unit(pids).items():
         with suppress(OSError):
@@ -82,8 +81,7 @@ def record_usage(peaks: dict[str, UnitPeak], step: str, pids: Iterable[str]) -> 
             peak = peaks.setdefault(name, UnitPeak(memory_max, tasks_max))
             memory_mib, tasks = _measure(members)
             peak.tasks = max(peak.tasks, tasks)
-            if memory_mib > peak.memory_mib:
-                peak.memory_mib, peak.step = memory_mib, step
+            peak.memory_mib = max(peak.memory_mib, memory_mib)
 
 
 def _group_by_unit(pids: Iterable[str]) -> dict[tuple[str, str], list[str]]:
@@ -104,7 +102,11 @@ def _read_limits(pid: str, unit: str) -> tuple[str, str]:
     patterns = [pattern for name in names for pattern in (f"{name}.service", f"{name}.service.d/*.conf")]
     text = "".join(path.read_text() for folder in folders for pattern in patterns for path in folder.glob(pattern))
     settings = dict(re.findall(r"^(MemoryMax|TasksMax)=(.*)$", text, re.MULTILINE))
-    return settings.get("MemoryMax", ""), settings.get("TasksMax", "")
+    memory_max = settings.get("MemoryMax", "")
+    # systemd writes the limit of a transient unit in bytes.
+    if memory_max.isdigit():
+        memory_max = f"{int(memory_max) >> 20}M"
+    return memory_max, settings.get("TasksMax", "")
 
 
 def _measure(pids: Iterable[str]) -> tuple[float, int]:
@@ -195,10 +197,10 @@ def list_steps(folder: Path, scale: float) -> dict[str, Callable[[], None]]:
 def render(peaks: dict[str, UnitPeak]) -> str:
     """Return a table with a row for each unit."""
     rows = (
-        (f"`{name}`", f"{peak.memory_mib:.0f}", peak.memory_max, peak.step, peak.tasks, peak.tasks_max)
+        (f"`{name}`", f"{peak.memory_mib:.0f}", peak.memory_max, peak.tasks, peak.tasks_max)
         for name, peak in sorted(peaks.items())
     )
-    return page.table(("unit", "memory (MiB)", "`MemoryMax`", "during", "tasks", "`TasksMax`"), rows)
+    return page.table(("unit", "memory (MiB)", "`MemoryMax`", "tasks", "`TasksMax`"), rows)
 
 
 def measure(scale: float) -> str:
@@ -206,7 +208,7 @@ def measure(scale: float) -> str:
     peaks: dict[str, UnitPeak] = {}
     with machines_for(SPEC, disk_gb=DISK_GB) as folder:
         for name, step in list_steps(folder, scale).items():
-            with sampling_processes(partial(record_usage, peaks, name), SAMPLE_S):
+            with sampling_processes(partial(record_usage, peaks), SAMPLE_S):
                 step()
                 healthy(folder)
             say(f"after {name}:\n{render(peaks)}")
