@@ -22,7 +22,8 @@ from holdfast.model.spec import Layer, Options, Problem, Spec
 # The time from the death of the leader's host to the next leader's first commit, when the failover waits for the
 # lease to expire. It is 22 to 26 s with the timings of defaults.py.
 LEASE_FAILOVER_S = 26.0
-# The corresponding time with `early_failover`. It was measured at 1.6 to 2.2 s.
+# The corresponding time with `early_failover`. It was measured at about 2 s. It can be exceeded
+# during the few seconds in which the leader's host also leads etcd (docs/measured.md).
 EARLY_FAILOVER_S = 3.0
 # Early failover needs this many hosts, so that a majority remains without the leader.
 EARLY_FAILOVER_MIN_HOSTS = 3
