@@ -73,7 +73,7 @@ def test_a_copy_is_made_promoted_and_removed(
 
     shutil.copytree(source, tmp_path / "code")
     settings = dict.fromkeys(("folder", "state", "release"), str(tmp_path)) | {"user": "root", "original": "root"}
-    empty: Data = {"units": [], "listens": [], "files": {}, "files_in_code": False, "load": []}
+    empty: Data = {"units": [], "listens": [], "files": {}, "files_in_code": [], "load": []}
     (tmp_path / "settings").write_text(json.dumps(settings | empty))
     listed = json.loads(server.answer(("staging_app-tool", "", "list"), b"").stdout)
     (tmp_path / "before.json").write_text(json.dumps(listed["now"]))

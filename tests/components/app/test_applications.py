@@ -152,6 +152,18 @@ def test_what_would_mix_them_up_is_refused(before: str, after: str, said: str) -
     assert said in refused(TEXT.replace(before, after))
 
 
+def test_a_variable_that_only_looks_like_one_of_the_linker_is_passed_on() -> None:
+    made = design(TEXT.replace("source: shop,", "source: shop, environment: {LD_CONTEXT_PATH: links/},"))
+    assert "LD_CONTEXT_PATH" in file(made, "app@a", "/etc/holdfast/app.env")
+
+
+def test_only_the_writable_folders_of_a_program_appear_in_its_code() -> None:
+    made = design(TEXT.replace("source: shop,", "source: shop, files: [data, media], writable: [data],"))
+    unit = file(made, "app@a", "/etc/systemd/system/app.service")
+    assert (":/opt/holdfast/app/current/data" in unit, "current/media" in unit) == (True, False)
+    assert '[ ! -L "$directory/data" ]' in file(made, "app@a", "/usr/local/lib/holdfast/app-run")
+
+
 def test_podman_gets_no_variable_that_would_lead_it_into_the_containers_folder() -> None:
     own = "image: registry.example.org/a, environment: {HOME: /var/lib/app, A: b}"
     made = design(TEXT.replace("source: shop, command: python3 -m shop", own))

@@ -88,7 +88,7 @@ def test_units_and_commands_see_the_same_writable_folders() -> None:
         ("my-wiki", "apt", "does not belong to package"),
         ("my-wiki]", "my-wiki, /var/cache/my-wiki/a]", "/var/cache/my-wiki/a is writable already"),
         ("command: wiki", "php: /var/lib/nginx", "/var/lib/nginx does not belong to package"),
-        ("package: my-wiki", "source: wiki", "applies only to a package"),
+        ("package: my-wiki", "source: wiki", "is not among the folders under `files`"),
     ],
 )
 def test_only_folders_of_the_package_become_writable(before: str, after: str, said: str) -> None:

@@ -14,7 +14,7 @@ from holdfast.components.app.environment import (
     settings_file_variables,
 )
 from holdfast.components.app.network import NETWORK_PACKAGES, TUN_CHECK, container_program, service_needs
-from holdfast.components.app.php import PHP_PACKAGES, mount_point_check, php_parts
+from holdfast.components.app.php import PHP_PACKAGES, php_parts
 from holdfast.components.app.recipes import interpreter_packages
 from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
 from holdfast.components.app.spec import (
@@ -48,7 +48,7 @@ from holdfast.components.app.units import (
 )
 from holdfast.components.app.volumes import SEED_STALL_S, settings_path, volume_parts
 from holdfast.components.app.workers import restart_timeout_s, single_target_name, worker_parts
-from holdfast.components.app.writable import scratch_folders
+from holdfast.components.app.writable import mount_point_check, scratch_folders
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
 from holdfast.model.folders import application_uid, shared_folder_paths, volume_folders

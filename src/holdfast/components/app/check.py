@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 
-from holdfast.components.app.environment import REFERENCE, container_only_variables
+from holdfast.components.app.environment import LINKER_VARIABLES, REFERENCE, container_only_variables
 from holdfast.components.app.network import check_network
 from holdfast.components.app.spec import (
     NO_DATABASE,
@@ -15,7 +15,7 @@ from holdfast.components.app.spec import (
     source_location,
 )
 from holdfast.components.app.volumes import check_volumes
-from holdfast.components.app.writable import check_writable_paths
+from holdfast.components.app.writable import check_writable_paths, folders_in_code
 from holdfast.model.fields import quote_input
 from holdfast.model.folders import SharedFolderOptions, shared_folder_paths
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
@@ -93,11 +93,11 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         if folder not in options.files:
             yield "local", f"{folder} is not among the folders under `files`", "add it there"
     for outer, inner in permutations(options.files, 2):
-        # systemd bind-mounts each folder of a PHP site into the release. If the site replaced the inner folder with a
+        # systemd bind-mounts these folders into the release. If the application replaced the inner folder with a
         # symlink, systemd would follow it, and the wrong mount would affect even commands that run as root.
-        if inner.startswith(f"{outer}/") and options.php:
+        if inner.startswith(f"{outer}/") and (options.php or folders_in_code(layer)):
             hint = f"name only {outer}, or only folders inside it"
-            yield "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
+            yield "files", f"{inner} is inside {outer}: folders that appear in the code cannot be nested", hint
         elif inner.startswith(f"{outer}/") and outer in shared_files:
             hint = f"name only one of them, or add `local: [{outer}]`"
             yield "files", f"{inner} is inside the shared folder {outer}", hint
@@ -146,6 +146,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
     for name, text in options.environment.items():
         option, library_paths = f"environment.{name}", re.split("[: ]", text)
+        is_for_linker = LINKER_VARIABLES.fullmatch(name)
         # A reserved variable may be overridden on purpose: to rebuild its URL in another form from @@NAME@@
         # references, or to point DATABASE_URL at a database outside the cluster.
         is_deliberate = REFERENCE.search(text) or (name == "DATABASE_URL" and options.database == NO_DATABASE)
@@ -153,13 +154,13 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
             yield option, f"{name} is set by the layer itself", "leave it out"
         elif "." in name and not options.image:
             yield option, f"{name} has a dot, which is allowed only with `image`", "write _ instead"
-        elif REFERENCE.search(text) and (name.startswith("LD_") or name in container_only_variables(layer)):
+        elif REFERENCE.search(text) and (is_for_linker or name in container_only_variables(layer)):
             # A secret must not appear on podman's command line, which is how a container gets these variables. The
-            # value of an LD_* variable must be literal, so that its paths can be checked below.
+            # value of a linker variable must be literal, so that its paths can be checked below.
             yield option, f"{name} cannot refer to a variable or secret", "write the value itself"
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
             yield option, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out"
-        elif name.startswith("LD_") and not options.image and not all(map(_is_system_library, library_paths)):
+        elif is_for_linker and not options.image and not all(map(_is_system_library, library_paths)):
             reason = "the variable also affects the commands that the application's unit runs as root"
             hint = f"set it in `command` instead: env {name}=… PROGRAM"
             yield option, f"{name} may name only files below /usr: {reason}", hint
@@ -171,10 +172,10 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 
 def _is_system_library(path: str) -> bool:
-    """Return whether one item in the value of an ``LD_*`` variable can refer only to the system's libraries.
+    """Return whether one item in the value of a linker variable can refer only to the system's libraries.
 
     A library name without a slash qualifies, because the dynamic linker looks it up in the system's folders. So does
-    a single digit, as in ``LD_BIND_NOW=1``.
+    a single digit, as in ``LD_DEBUG=0``.
     """
     return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 

@@ -26,8 +26,10 @@ from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, L
 CA_FILE = "/etc/holdfast/ca.crt"
 # A *reference*, @@NAME@@, in a value of the option ``environment``. It stands for a Holdfast variable or a secret.
 REFERENCE = re.compile(r"@@([A-Z_][A-Z0-9_]*)@@")
+# The variables of ld.so(8) that make a program load or write files. Other names that begin with LD_ are harmless.
+LINKER_VARIABLES = re.compile(r"LD_(AUDIT|LIBRARY_PATH|ORIGIN_PATH|PRELOAD|(DEBUG|PROFILE)(_OUTPUT)?)")
 # Variables that control where podman, which runs as root, looks for programs and settings.
-_PODMAN_VARIABLES = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
+_PODMAN_VARIABLES = re.compile(rf"HOME|PATH|TMPDIR|(XDG|CONTAINERS)_\w*|{LINKER_VARIABLES.pattern}")
 
 
 def generated_secret_name(layer: Layer, variable: str) -> str:

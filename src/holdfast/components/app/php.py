@@ -17,20 +17,17 @@ from holdfast.components.app.spec import (
     app_unit,
     cache_layers_by_variable,
     current_release,
-    data_folder_path,
-    install_dir,
     port_of,
     program_path,
 )
-from holdfast.components.app.writable import folders_in_code
+from holdfast.components.app.writable import code_mounts, folders_in_code
 from holdfast.components.app.written import PAGE_CACHE
 from holdfast.model import memory_budget, programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.parts import Effect, File, Package, Part, value_mark
-from holdfast.model.recipe import release_directories
-from holdfast.model.spec import Layer, Spec
+from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 
 # Extensions that PHP sites take for granted, because hosting providers install them.
@@ -50,10 +47,6 @@ MODULES = (
 )
 # The folder for the configuration that is generated from `.htaccess` files at each start.
 HTACCESS_OUTPUT = f"{SOCKET_DIR}/htaccess"
-# Arguments: the release's folder ($0), and the paths inside it that must not be symlinks.
-_REFUSE_LINKS = """for path; do
-    [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
-done"""
 
 
 def php_parts(context: Context) -> Iterator[Part]:
@@ -68,7 +61,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     is_staging = bool(layer.owner)
     production = context.spec.layers.get(layer.owner, layer)
     # Apache runs no scripts in the upload folders. A staging copy has the same upload folders as production.
-    uploads = [mount_point for _, mount_point in php_mounts(context.spec, production, current_release(production))]
+    uploads = [mount_point for _, mount_point in code_mounts(context.spec, production, current_release(production))]
     render_template = partial(
         render,
         __package__,
@@ -120,30 +113,6 @@ def _ini_parts(context: Context) -> Iterator[Part]:
         yield Package(f"php-{handler}", app_unit(layer), masked=True)
     ini = render(__package__, "php.ini.j2", handler=handler, path=path or app_data_dir(layer), body_max=body_max)
     yield _config_file(layer, "php/holdfast.ini", ini)
-
-
-def php_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
-    """Return a PHP site's data folders, each with its mount point in the release or package."""
-    options = AppOptions.of(layer)
-    code_root = options.php if options.package else release
-    return tuple((data_folder_path(spec, layer, name), f"{code_root}/{name}") for name in folders_in_code(layer))
-
-
-def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return a command that fails if the path to a mount point contains a symlink; () if there are no mounts.
-
-    A build may have created such a link, and systemd would mount the site's files at the link's target. The check
-    cannot be part of the unit, because systemd sets up the mounts before each of the unit's commands, even those
-    that run as root.
-    """
-    source = spec.sources.get(layer.name)
-    split_paths = [mount_point.removeprefix("/").split("/") for _, mount_point in php_mounts(spec, layer, release="")]
-    if source is None or not split_paths:
-        return ()
-    # Check each mount point and all its parent folders: "a/b" gives "a" and "a/b".
-    prefixes = sorted({"/".join(names[: depth + 1]) for names in split_paths for depth in range(len(names))})
-    release_folder, _ = release_directories(install_dir(layer), source.digest)
-    return ("sh", "-c", _REFUSE_LINKS, release_folder, *prefixes)
 
 
 def purge_cache_command(layer: Layer) -> tuple[str, ...]:

@@ -29,7 +29,7 @@ PathPrefix = Annotated[
     str, matching(r"(/(?!\.{1,2}(/|$))[A-Za-z0-9._~-]+)+", "a path such as /wiki, without a / at its end")
 ]
 
-PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a folder such as /var/cache/redmine")]
+WritableFolder = Annotated[str, matching(r"((^|/)[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a folder such as /var/cache/app")]
 
 # The URL path that health checks request, unless the option ``health`` names another.
 DEFAULT_HEALTH_PATH = "/healthz"
@@ -129,10 +129,10 @@ class AppOptions(ResourceOptions):
         "{/etc/wordpress/config-default.php: wordpress.php}. In your files, a mark such as @@DB_PASSWORD@@ is "
         "replaced with the value of that environment variable.",
     )
-    writable: tuple[PackageFolder, ...] = Field(
+    writable: tuple[WritableFolder, ...] = Field(
         default=(),
-        description="Folders that the package writes to, such as /var/cache/redmine. A path that ends in an entry of "
-        "`files` is stored in that folder. For any other path, each host has its own copy, which is not backed up.",
+        description="With `source`: entries of `files` that appear inside the code. With `package`: paths that it "
+        "writes to. One that ends in an entry of `files` is stored there; others are local, and not backed up.",
     )
     port: int | None = Field(
         default=None,

@@ -12,7 +12,7 @@ from holdfast.components.app.containers import (
 )
 from holdfast.components.app.instance import after_folder_opens, permit_file
 from holdfast.components.app.network import CONTAINER_PROGRAM, podman_run_command
-from holdfast.components.app.php import SOCKET_DIR, php_mounts
+from holdfast.components.app.php import SOCKET_DIR
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.shared_folders import folder_wait_program, merge_command
 from holdfast.components.app.spec import (
@@ -30,7 +30,7 @@ from holdfast.components.app.spec import (
     working_dir,
 )
 from holdfast.components.app.volumes import mount_watcher
-from holdfast.components.app.writable import scratch_folders, writable_mounts
+from holdfast.components.app.writable import code_mounts, paths_to_mount_points, scratch_folders, writable_mounts
 from holdfast.model.component import Context
 from holdfast.model.folders import MOUNT_ROOT
 from holdfast.model.live_import import opened_file
@@ -206,11 +206,12 @@ def render_runner_script(context: Context) -> str:
         options = escape_marks(" ".join(container_options(context)))
         podman_run = podman_run_command(context, is_web_server=False)
         return _render(context, "run-container.sh.j2", run=podman_run, options=options)
-    return _render(context, "run.sh.j2", bin_dirs=DEPENDENCY_BIN_DIRS, mounts=_mounts(context, "$directory"))
+    mounts, mount_paths = _mounts(context, "$directory"), paths_to_mount_points(context.layer)
+    return _render(context, "run.sh.j2", bin_dirs=DEPENDENCY_BIN_DIRS, mounts=mounts, mount_paths=mount_paths)
 
 
 def _mounts(context: Context, release_dir: str) -> tuple[tuple[str, str], ...]:
-    return (*php_mounts(context.spec, context.layer, release_dir), *writable_mounts(context.spec, context.layer))
+    return (*code_mounts(context.spec, context.layer, release_dir), *writable_mounts(context.spec, context.layer))
 
 
 def _safe_mount_paths(context: Context) -> dict[str, str]:

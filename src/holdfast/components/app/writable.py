@@ -1,50 +1,90 @@
-"""The option ``writable``: folders that an application from a Debian package writes to.
+"""Folders that an application writes to, although they lie inside its read-only package or release.
 
-A folder from the application's data is mounted over each of them, so the folder that the package installed stays
-unchanged.
+A folder from the application's data is mounted over each of them, so the package or release stays unchanged.
 """
 
 import re
 from collections.abc import Iterator
 from itertools import permutations
 
-from holdfast.components.app.spec import AppOptions, app_data_dir, data_folder_path
+from holdfast.components.app.spec import AppOptions, app_data_dir, data_folder_path, install_dir
+from holdfast.model.recipe import release_directories
 from holdfast.model.spec import Layer, Problem, Spec
 
 # Commands that run as root in the application's units see the mounts too. Mount points are therefore allowed only in
 # directory trees that hold no programs or settings of the system.
 ALLOWED_TREES = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
 _SYSTEM_FOLDER = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|private|python3?|systemd)")
+# Arguments: the release's folder ($0), and the paths inside it that must not be symlinks.
+_REFUSE_LINKS = """for path; do
+    [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
+done"""
 
 
 def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
-    """Return a pair (source folder, mount point) for each path that the option ``writable`` lists.
+    """Return a pair (source folder, mount point) for each writable path of a package.
 
     The listed path is the mount point. With ``files: [uploads]``, a path that ends in ``/uploads`` is mounted from
     the data folder ``uploads``. Any other path is mounted from a scratch folder, neither shared nor backed up.
     """
-    entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
+    entries = {path: _files_entry(layer, path) for path in _package_paths(layer)}
     data_mounts = ((data_folder_path(spec, layer, name), path) for path, name in entries.items() if name)
     return (*data_mounts, *scratch_folders(layer).items())
 
 
 def scratch_folders(layer: Layer) -> dict[str, str]:
     """Return the mount point of each scratch folder. A scratch folder is neither shared nor backed up."""
-    paths = (path for path in AppOptions.of(layer).writable if not _files_entry(layer, path))
+    paths = (path for path in _package_paths(layer) if not _files_entry(layer, path))
     return {f"{app_data_dir(layer)}/writable/{path[1:].replace('/', '+')}": path for path in paths}
 
 
 def folders_in_code(layer: Layer) -> tuple[str, ...]:
-    """Return the entries of the option ``files`` that appear as folders in a PHP site's code directory.
+    """Return the entries of the option ``files`` that appear as folders in the application's code directory.
 
-    That directory is the site's release, or the document root of its package. An entry that the option ``writable``
-    mounts elsewhere is left out. If it also appeared in the document root, visitors could download its files.
+    That directory is the release, or the document root of a PHP package. A PHP site gets all entries, except those
+    that ``writable`` mounts elsewhere: visitors could download their files. Others get the entries in ``writable``.
     """
     options = AppOptions.of(layer)
+    if not options.php:
+        return () if options.package else options.writable
     mounted_elsewhere = {_files_entry(layer, path) for path in options.writable}
-    return tuple(
-        folder for folder in options.files if options.php and folder != "." and folder not in mounted_elsewhere
-    )
+    return tuple(folder for folder in options.files if folder != "." and folder not in mounted_elsewhere)
+
+
+def code_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
+    """Return the data folders that appear in the code, each with its mount point in the release or package."""
+    options = AppOptions.of(layer)
+    code_root = options.php if options.package else release
+    return tuple((data_folder_path(spec, layer, name), f"{code_root}/{name}") for name in folders_in_code(layer))
+
+
+def paths_to_mount_points(layer: Layer) -> list[str]:
+    """Return the mount points in a release and all their parent folders: "a/b" gives "a" and "a/b".
+
+    None of them may be a symlink. A build could create one, and systemd would mount the folder at its target.
+    """
+    if AppOptions.of(layer).package:
+        return []
+    split_paths = [folder.split("/") for folder in folders_in_code(layer)]
+    return sorted({"/".join(names[: depth + 1]) for names in split_paths for depth in range(len(names))})
+
+
+def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Return a command that fails if one of `paths_to_mount_points` is a symlink; () if there are none.
+
+    The check cannot be part of the unit, because systemd sets up the mounts before each of the unit's commands, even
+    those that run as root.
+    """
+    source, paths = spec.sources.get(layer.name), paths_to_mount_points(layer)
+    if source is None or not paths:
+        return ()
+    release_folder, _ = release_directories(install_dir(layer), source.digest)
+    return ("sh", "-c", _REFUSE_LINKS, release_folder, *paths)
+
+
+def _package_paths(layer: Layer) -> tuple[str, ...]:
+    options = AppOptions.of(layer)
+    return options.writable if options.package else ()
 
 
 def _files_entry(layer: Layer, path: str) -> str:
@@ -60,12 +100,23 @@ def _top_folder_in_tree(path: str) -> str:
     return ""
 
 
+def _check_writable_source(layer: Layer) -> Iterator[Problem]:
+    options, option_path = AppOptions.of(layer), ("layers", layer.name, "writable")
+    if options.writable and (options.php or options.image):
+        hint = "list its folders under `volumes`" if options.image else "list its folders under `files`"
+        yield Problem(option_path, "`writable` does not apply to an image, or to PHP code from `source`", hint)
+        return
+    for folder in options.writable:
+        if folder not in options.files:
+            hint = "write its path inside the source, such as data, both here and under `files`"
+            yield Problem(option_path, f"{folder} is not among the folders under `files`", hint)
+
+
 def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse writable paths that do not belong to the package alone, or that overlap."""
     options, option_path = AppOptions.of(layer), ("layers", layer.name, "writable")
-    if options.writable and not options.package:
-        hint = f"other applications write to {app_data_dir(layer)}, and to the folders listed in `files`"
-        yield Problem(option_path, "`writable` applies only to a package", hint)
+    if not options.package:
+        yield from _check_writable_source(layer)
         return
     engines = tuple(other.engine for other in spec.layers.values() if other.kind != layer.kind)
     package_prefix = options.package.partition("-")[0]

@@ -31,6 +31,7 @@ from holdfast.components.app.spec import (
 )
 from holdfast.components.app.units import SANDBOX
 from holdfast.components.app.workers import workers_by_unit
+from holdfast.components.app.writable import folders_in_code
 from holdfast.components.staging.names import StagingNames
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.domains import is_wildcard
@@ -257,7 +258,7 @@ def _render_settings(context: Context, copy_layer: Layer) -> str:
         "original": app_name(production),
         "release": working_dir(production),
         "files": {folder: data_folder_path(context.spec, production, folder) for folder in sorted(options.files)},
-        "files_in_code": bool(options.php),
+        "files_in_code": folders_in_code(production),
         "load": (*load_command, names.config_path("database-password")) if has_database else (),
     }
     return json.dumps(settings, indent=1) + "\n"

@@ -61,7 +61,7 @@ class StagingSettings:
     - ``production_user``, ``release``: the user and the code folder of the production application.
     - ``upload_folders``: maps the name of each upload folder to its path in production. The name "." stands for the
       whole data folder.
-    - ``uploads_in_code``: whether the application expects those folders inside its code, as PHP sites do.
+    - ``uploads_in_code``: the names of those folders that the application expects inside its code.
     - ``load_command``: the command that creates the copy's database from a dump.
     """
 
@@ -73,7 +73,7 @@ class StagingSettings:
     production_user: str
     release: Path
     upload_folders: dict[str, Path]
-    uploads_in_code: bool
+    uploads_in_code: tuple[str, ...]
     load_command: tuple[str, ...]
 
     @property
@@ -124,7 +124,7 @@ def copy_uploads(settings: StagingSettings) -> None:
     for name, source in settings.upload_folders.items():
         print(f"copying {name}", flush=True)
         is_whole_data_folder = name == "."
-        in_code = settings.uploads_in_code and not is_whole_data_folder
+        in_code = name in settings.uploads_in_code
         target = (settings.code_dir if in_code else settings.state_dir) / name
         if not is_whole_data_folder:
             run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state_dir / name))
@@ -205,7 +205,7 @@ def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str,
 
     Links, special files and oversized files are not hashed. They get a descriptive text in place of the digest.
     """
-    uploads = {settings.code_dir / entry for entry in settings.upload_folders if settings.uploads_in_code}
+    uploads = {settings.code_dir / entry for entry in settings.uploads_in_code}
     for parent, folders, file_names in os.walk(settings.code_dir, onerror=reraise):
         folders[:] = [entry for entry in folders if Path(parent, entry) not in uploads]
         for path in (Path(parent, entry) for entry in (*folders, *file_names)):
