@@ -29,6 +29,15 @@ DJANGO = {
 NODE = {"package.json": '{"scripts": {"start": "nodemon app.js"}, "dependencies": {"pg": "8"}}'}
 LARAVEL = {"artisan": "", "composer.json": "{}", "public/index.php": "", ".env.example": "DB_CONNECTION=mysql"}
 WORDPRESS = {"wp-settings.php": "", "index.php": "", "wp-config.php": "<?php $table_prefix = 'old_';"}
+PHP = {"index.php": "<?php new PDO('pgsql:' . parse_url(getenv('DATABASE_URL'))); session_start();"}
+NODE_WITH_DATABASE = NODE | {"app.js": "process.env.DATABASE_URL"}
+NODE_WITH_DATA = {
+    "package.json": '{"scripts": {"start": "node app.js"}}',
+    "app.js": "save(path.join(ROOT, 'server-data')); socket.on('data', f)",
+    "server-data/.gitignore": "*.json",
+    "server-data/board.json": "{}",
+    ".gitignore": "/data\npg_data/\n",
+}
 DOCKERFILE = {"Dockerfile": "FROM a\nEXPOSE 1\nFROM b\nENV PORT=8080\nEXPOSE ${PORT}\nVOLUME /data\n"}
 COMPOSE = DOCKERFILE | {"compose.yaml": "services:\n  web: {build: ., ports: ['80:8080']}\n"}
 
@@ -112,6 +121,47 @@ def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
     assert (plan.environment["PGPORT"], plan.obstacles, plan.new_files) == ("@@DB_PORT@@", [], {})
 
 
+def test_a_program_gets_only_the_data_folder_that_it_uses_and_runs_once(tmp_path: Path) -> None:
+    app = make_plan(tmp_path, NODE_WITH_DATA).app
+    assert (app["files"], app["writable"], app["single"]) == (["server-data"], ["server-data"], True)
+
+
+def test_a_folder_with_committed_files_stays_in_the_release(tmp_path: Path) -> None:
+    files = NODE_WITH_DATA | {"server-data/.gitignore": "*\n!seed.json", "server-data/seed.json": "{}"}
+    plan = make_plan(tmp_path, files)
+    assert (plan.app["writable"], plan.exclude) == ([], [])
+
+
+def test_the_private_data_of_a_php_site_is_closed_to_visitors(tmp_path: Path) -> None:
+    files = {"index.php": "<?php save('user_data/a.json');", ".gitignore": "user_data", "uploads/a.jpg": ""}
+    plan = make_plan(tmp_path, files)
+    assert (plan.app["files"], list(plan.new_files)) == (["user_data", "uploads"], ["user_data/.htaccess"])
+
+
+def test_a_program_that_only_stores_uploads_runs_on_every_server(tmp_path: Path) -> None:
+    files = NODE_WITH_DATA | {"app.js": "multer({ dest: 'uploads/' })", ".gitignore": "uploads/*"}
+    app = make_plan(tmp_path, files).app
+    assert (app["writable"], "single" in app) == (["uploads"], False)
+
+
+@pytest.mark.parametrize(("setting", "folders"), [("'NAME':", []), ("QUEUE =", ["data"])])
+def test_django_needs_no_folder_for_its_replaced_database(tmp_path: Path, setting: str, folders: list[str]) -> None:
+    settings = f"{DJANGO['shop/settings.py']}\n{setting} BASE_DIR / 'data' / 'db.sqlite3'"
+    plan = make_plan(tmp_path, DJANGO | {"shop/settings.py": settings, ".gitignore": "/data"})
+    assert plan.app["writable"] == folders
+
+
+def test_php_gets_a_database_and_shared_sessions(tmp_path: Path) -> None:
+    plan = make_plan(tmp_path, {"public/index.php": PHP["index.php"]})
+    assert (plan.app["php"], sorted(plan.layers), plan.obstacles) == ("public", ["cache", "database"], [])
+    assert plan.environment["DATABASE_URL"].startswith("postgres://")
+
+
+def test_php_with_its_data_in_files_runs_once_and_keeps_its_access_rules(tmp_path: Path) -> None:
+    plan = make_plan(tmp_path, {"index.php": "", "doku.php": "", "data/.htaccess": "Require all denied"})
+    assert (plan.app["files"], plan.app["single"], plan.exclude) == (["data"], True, [])
+
+
 @pytest.mark.parametrize(
     ("files", "obstacle"),
     [
@@ -120,6 +170,7 @@ def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
         ({"package.json": NODE["package.json"].replace("pg", "express-session")}, "one server's memory"),
         (NODE | {"app.js": "connect(`pg://me@${process.env.PGHOST}:5432/app`)"}, "fixed port for its database"),
         ({"package.json": '{"scripts": {"start": "vite"}}'}, "is for development"),
+        ({"index.php": "<?php mysqli_connect('localhost');"}, "reads no database settings"),
         (DJANGO | {"requirements.txt": "Django~=2.2"}, "does not run on the servers' Python"),
         (DJANGO | {"cart/models.py": "class Cart(models.Model): pass"}, "makemigrations cart"),
     ],
@@ -136,6 +187,8 @@ def test_what_cannot_work_is_named(tmp_path: Path, files: dict[str, str], obstac
         (COMPOSE, ProjectKind.COMPOSE),
         (DOCKERFILE | {"compose.yaml": "services: {db: {image: postgres}}"}, ProjectKind.DOCKERFILE),
         (DOCKERFILE | {"package.json": '{"scripts": {"lint": "eslint"}}'}, ProjectKind.DOCKERFILE),
+        (PHP, ProjectKind.PHP),
+        (PHP | DOCKERFILE, ProjectKind.DOCKERFILE),
         ({f"projects/{name}": text for name, text in DJANGO.items()}, None),
     ],
 )
@@ -185,7 +238,17 @@ def test_manifests(files: dict[str, str], lines: list[str]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "files", [DJANGO, NODE | {"app.js": "process.env.DATABASE_URL"}, LARAVEL, WORDPRESS, DOCKERFILE, COMPOSE]
+    "files",
+    [
+        DJANGO,
+        NODE_WITH_DATABASE,
+        NODE_WITH_DATA,
+        LARAVEL,
+        WORDPRESS,
+        PHP,
+        DOCKERFILE,
+        COMPOSE,
+    ],
 )
 def test_a_project_gets_a_sound_file_and_its_private_files_stay_here(desk: Desk, files: dict[str, str]) -> None:
     private_files = {".env": "MAIL_PASSWORD=hunter2", "env/pyvenv.cfg": "", "node_modules/a.js": "", ".git/HEAD": ""}

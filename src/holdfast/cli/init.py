@@ -64,9 +64,9 @@ def init(
 ) -> None:
     """Write a first cluster file for the project in this folder, or plan a cluster from your needs.
 
-    It recognises Django, Node, Laravel, WordPress, a Dockerfile and a Compose file, and asks only for servers, domain
-    and backup storage. It runs none of the project's code and changes none of its files. It exits with 7 if
-    something in the project will not work on a cluster.
+    It recognises Django, Node, Laravel, WordPress, other PHP sites, a Dockerfile and a Compose file, and asks only
+    for servers, domain and backup storage. It runs none of the project's code and changes none of its files. It exits
+    with 7 if something in the project will not work on a cluster.
 
     Without a project, or with --ask, --answer or --answers, it asks what you need and recommends a design with its
     price. If Holdfast does not suit your needs, it says why and exits with 7. Your answers are kept in answers.yaml.

@@ -141,7 +141,7 @@ def _convert_spec_errors() -> Iterator[None]:
         yield
     except SpecError as error:
         messages = "; ".join(problem.message for problem in error.problems)
-        raise UsageError(f"these servers cannot form a cluster: {messages}") from error
+        raise UsageError(f"init cannot write a valid cluster file: {messages}") from error
 
 
 def _read_previous_servers(file: Path, answers: Answers) -> Servers | None:

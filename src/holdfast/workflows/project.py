@@ -24,7 +24,7 @@ from holdfast.moving.project.django import plan_django
 from holdfast.moving.project.dockerfile import plan_dockerfile
 from holdfast.moving.project.folder import Plan, Project, read_project
 from holdfast.moving.project.node import plan_node
-from holdfast.moving.project.php import plan_laravel, plan_wordpress
+from holdfast.moving.project.php import plan_laravel, plan_php, plan_wordpress
 from holdfast.moving.project.variables import report_local_data
 from holdfast.views.page import BLANK, Page, make_line
 from holdfast.views.terminal import say, show
@@ -48,6 +48,7 @@ class ProjectKind(StrEnum):
     NODE = "node"
     COMPOSE = "compose"
     DOCKERFILE = "dockerfile"
+    PHP = "php"
 
 
 def _has_compose_application(project: Project, _plan: Plan) -> bool:
@@ -68,6 +69,7 @@ _PLANNERS: Mapping[ProjectKind, Callable[[Project, Plan], bool]] = {
     ProjectKind.NODE: plan_node,
     ProjectKind.COMPOSE: _has_compose_application,
     ProjectKind.DOCKERFILE: plan_dockerfile,
+    ProjectKind.PHP: plan_php,
 }
 
 

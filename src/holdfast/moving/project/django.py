@@ -12,6 +12,7 @@ from holdfast.components.app.requirements import read_manifest, requirement_name
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, Database
 from holdfast.model.errors import KnownError
 from holdfast.model.templates import render
+from holdfast.moving.project.data_folders import plan_data_folders
 from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.stores import add_cache, add_database, find_database, has_cache_client
 from holdfast.moving.project.variables import connect_variables, fill_variables, find_variables
@@ -88,6 +89,8 @@ def plan_django(project: Project, plan: Plan) -> bool:
     if has_uploads:
         folder = re.search(r"""(?m)^MEDIA_ROOT\b.*['"]([\w-]+)/?['"]""", settings)
         plan.share_folder(project, "media", root + (folder[1] if folder else "media"))
+    if not root:
+        _plan_data_folders(project, plan, settings)
     serves_uploads = has_uploads and "MEDIA_ROOT" in project.read_all(r"(.*/)?urls\.py")
     if serves_uploads:
         plan.assumed.append("Anybody may download uploads below MEDIA_URL, as the project's urls.py allows.")
@@ -105,6 +108,7 @@ def plan_django(project: Project, plan: Plan) -> bool:
         has_pymysql="pymysql" in requirements and "mysqlclient" not in requirements,
         has_cache="cache" in plan.layers,
         has_uploads=has_uploads,
+        data_folders=plan.app.get("writable", ()),
         serves_uploads=serves_uploads,
         has_wagtail="wagtail" in requirements,
         has_compressor="django-compressor" in requirements,
@@ -252,6 +256,15 @@ def _find_prebuilt_static_folder(project: Project, root: str) -> str:
         if own_assets and not any(name.endswith(own_assets) for name in sources):
             return folder
     return ""
+
+
+def _plan_data_folders(project: Project, plan: Plan, settings: str) -> None:
+    # The overlay takes care of the SQLite database, the static files and the uploads, so their paths do not count.
+    other_settings = re.sub(r"""(?m)^\s*(['"]NAME['"]:|STATIC_ROOT|MEDIA_ROOT).*""", "", settings)
+    folders = " ".join(plan_data_folders(project, plan, other_settings))
+    if folders and plan.app["build"]:
+        # Importing the project may already open files there.
+        plan.app["build"] = [f"mkdir -p {folders}", *plan.app["build"], f"rm -r {folders}"]
 
 
 def _plan_workers(project: Project, plan: Plan, root: str) -> None:

@@ -144,7 +144,7 @@ class Plan:
         self.layers["uploads"] = {"kind": "files"}
         self.exclude.append(anchor_pattern(local_folder))
         self.found.append(
-            f"Uploads in {local_folder}/. All servers share them. That is slow for many small files: writing one "
+            f"Files in {local_folder}/. All servers share them. That is slow for many small files: writing one "
             f"takes about {SHARED_FILE_WRITE_MS} ms."
         )
         if count := project.count_files(local_folder):

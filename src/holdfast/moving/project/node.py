@@ -7,6 +7,7 @@ from typing import Any
 from holdfast.components.app.recipes import node_version_conflict
 from holdfast.model.debian import STABLE
 from holdfast.model.templates import render
+from holdfast.moving.project.data_folders import plan_data_folders
 from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.stores import add_stores, select_stores
 from holdfast.moving.project.variables import connect_variables, fill_variables, find_variables, read_examples
@@ -55,12 +56,18 @@ def plan_node(project: Project, plan: Plan) -> bool:
     migration = _find_migration(project, scripts, all_dependencies) if "database" in plan.layers else ""
     plan.app["before_release"] = migration
     _plan_build(project, plan, package)
+    plan_data_folders(project, plan, code)
     if "database" in plan.layers and not migration:
         plan.assumed.append("The application creates its tables itself. If not, add `before_release: COMMAND`.")
     example_names = set(read_examples(project))
     variable_names = find_variables(code) | example_names
     select_stores(plan, variable_names)
     other_names = connect_variables(plan, variable_names)
+    if plan.secrets:
+        plan.assumed.append(
+            f"These keys get random values: {', '.join(plan.secrets)}. If one turns on a feature that you do not "
+            "want, such as logins, remove it from `secrets`."
+        )
     fill_variables(plan, project, other_names & example_names)
     if "next" in dependencies:
         _plan_next_build(plan)
@@ -153,7 +160,7 @@ def _plan_build(project: Project, plan: Plan, package: Mapping[str, Any]) -> Non
     plan.app["build"] = commands
     if conflict := node_version_conflict(project.read("package.json"), STABLE):
         plan.assumed.append(
-            f"{conflict}. Debian's version is sufficient. If not, see docs/how-to/containers.md#a-newer-node."
+            f"{conflict}. The older version is tried; if it fails, see docs/how-to/containers.md#a-newer-node."
         )
 
 
@@ -187,7 +194,7 @@ def _report_limits(project: Project, plan: Plan, dependencies: Collection[str], 
             "express-session keeps logins in one server's memory, so visitors would lose them. "
             "Give it a store, such as connect-pg-simple, or use cookie-session."
         )
-    if "multer" in dependencies:
+    if "multer" in dependencies and not plan.app["writable"]:
         plan.to_do.append(
             "The code is read-only on the servers. If multer writes to disk, point it at /var/lib/app/uploads, and "
             "share that folder (docs/how-to/another-app.md#uploads-that-every-server-has)."

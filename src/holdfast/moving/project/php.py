@@ -1,15 +1,17 @@
-"""Plan how to run a Laravel application or a WordPress site."""
+"""Plan how to run a Laravel application, a WordPress site, or any other PHP site."""
 
+import posixpath
 import re
 from pathlib import Path
 
 from holdfast.components.app.written import written_folders
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL
 from holdfast.moving import wp_config
+from holdfast.moving.project.data_folders import find_data_folders, is_private_data, plan_single_instance
 from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.node import list_build_commands
-from holdfast.moving.project.stores import add_cache, add_database, find_database
-from holdfast.moving.project.variables import connect_variables, read_examples
+from holdfast.moving.project.stores import DATABASE_VARIABLES, add_cache, add_database, find_database
+from holdfast.moving.project.variables import connect_variables, find_variables, read_examples
 
 # Laravel needs these folders to be writable, although it seldom uses them with the settings below.
 _SCRATCH_FOLDERS = ("storage/framework/cache", "storage/logs")
@@ -17,6 +19,11 @@ _SCRATCH_FOLDERS = ("storage/framework/cache", "storage/logs")
 _PHP_EXTENSIONS = ("apcu", "bz2", "gmp", "imagick", "ldap", "redis", "soap", "tidy")
 # "php+" makes Composer ignore upper limits on the PHP version, which the servers' PHP may exceed.
 _COMPOSER_INSTALL = "composer install --no-dev --no-interaction --optimize-autoloader --ignore-platform-req=php+"
+_DOCUMENT_ROOTS = ("public", "web", "htdocs", "www", ".")
+# Code that connects to each database, with PDO or with that database's own extension.
+_DRIVER_USES = {"mysql": r"mysql:|\bmysqli", "pgsql": r"pgsql:|\bpg_connect", "sqlite": r"sqlite:|\bSQLite3\b"}
+# The cluster's own DATABASE_URL has the long form of the scheme, but many PHP libraries know only the short form.
+_SHORT_SCHEME_URL = f"{DEFAULT_DATABASE.engine}://@@DB_USER@@:@@DB_PASSWORD@@@@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"
 _WORDPRESS_EXAMPLE = Path(__file__).parents[2] / "demo-files/wordpress"
 # The folder for the generated WordPress files. The build copies them over the project's own files.
 _WORDPRESS_OVERLAY = "holdfast-wordpress"
@@ -148,3 +155,65 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
         "holdfast host exec HOST -- grep ADMIN_PASSWORD /etc/holdfast/app.env"
     )
     return True
+
+
+def plan_php(project: Project, plan: Plan) -> bool:
+    """Fill in the plan if the project has an index.php in a usual document root; return whether it has."""
+    root = next((root for root in _DOCUMENT_ROOTS if posixpath.normpath(f"{root}/index.php") in project.names), "")
+    if not root:
+        return False
+    plan.found.append("A PHP site." if root == "." else f"A PHP site in {root}/.")
+    plan.app["php"] = root
+    if "vendor/autoload.php" in project.names:
+        plan.app["install"] = False
+    code = project.read_all(r".*\.php")
+    _plan_php_database(plan, code)
+    _plan_php_folders(project, plan, code)
+    if "session_start(" in code:
+        add_cache(plan)
+    return True
+
+
+def _plan_php_folders(project: Project, plan: Plan, code: str) -> None:
+    """Share the folders that the site writes to. They stay in the release, which provides their .htaccess files."""
+    data_folders = find_data_folders(project, code)
+    known_folders = written_folders(project.names, plan.app["php"])
+    folders = [*data_folders, *(path for path in known_folders if path.partition("/")[0] not in data_folders)]
+    if not folders:
+        plan.assumed.append("The site writes no files. If it does, list their folders under `files`.")
+        return
+    plan.app["files"] = folders
+    plan.layers["uploads"] = {"kind": "files"}
+    plan.found.append(f"The site writes to these folders, which all servers share: {', '.join(folders)}.")
+    for folder in filter(is_private_data, folders):
+        if plan.app["php"] == "." and f"{folder}/.htaccess" not in project.names:
+            plan.new_files[f"{folder}/.htaccess"] = "Require all denied\n"
+            plan.assumed.append(f"Visitors must not download from {folder}/. If they may, delete its .htaccess.")
+    if "database" not in plan.layers:
+        plan_single_instance(plan, folders)
+
+
+def _plan_php_database(plan: Plan, code: str) -> None:
+    """Add a database if the site reads its address from the environment, or cannot run without one."""
+    drivers = {name for name, pattern in _DRIVER_USES.items() if re.search(pattern, code)}
+    variables = find_variables(code) | ({"DATABASE_URL"} if "DATABASE_URL" in code else set())
+    reads_environment = any(re.fullmatch(pattern, name) for pattern in DATABASE_VARIABLES for name in variables)
+    database = find_database(drivers)
+    if not database:
+        return
+    if "sqlite" in drivers and not reads_environment:
+        plan.assumed.append(f"The site uses SQLite, although it has code for {database} too (docs/how-to/php.md).")
+        return
+    add_database(plan, database)
+    plan.app["database_tls"] = False
+    plan.found.append(f"Code for {database}. The cluster's database starts empty.")
+    if {"mysql", "pgsql"} <= drivers:
+        plan.assumed.append(f"The site uses {database}. If it uses {MYSQL}, see docs/how-to/php.md.")
+    connect_variables(plan, variables)
+    if database is not MYSQL and "DATABASE_URL" in variables:
+        plan.environment["DATABASE_URL"] = _SHORT_SCHEME_URL
+    if not reads_environment:
+        plan.obstacles.append(
+            "The code reads no database settings from the environment. In its configuration file, use "
+            "getenv('DB_HOST'), and likewise DB_PORT, DB_NAME, DB_USER and DB_PASSWORD."
+        )
