@@ -109,12 +109,12 @@ def commands(folder: Path, holdfast: Sequence[str]) -> dict[str, float]:
         run([*holdfast, "release", "--app", "app", "--yes"], folder)
 
     found = [timed("`status`", status, 5), timed("`plan`", lambda: plan(folder, holdfast), 5)]
-    found.append(timed("`release` of a changed line", release, 3))
+    found.append(timed("`release` of a changed line", release, 5))
     for number in range(LARGE_FILES):
         file = folder / f"shop/large/{number % 30}/{number}"
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(os.urandom(LARGE_FILE_BYTES))
-    found.append(timed("the same in a site of 300 MiB", release, 1))
+    found.append(timed("the same in a site of 300 MiB, one run", release, 1))
     return {each.what: each.median_s for each in found}
 
 
