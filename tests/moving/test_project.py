@@ -86,6 +86,7 @@ def test_django_in_a_subfolder_runs_with_its_production_settings(tmp_path: Path)
     files |= {f"src/site/{name}.py": "pass" for name in ("wsgi", "settings/dev", "settings/production")}
     plan = make_plan(tmp_path, files)
     assert plan.app["command"].endswith("--chdir src site.wsgi")
+    assert plan.app["before_release"] == "env --chdir=src python manage.py migrate --noinput"
     assert "from site.settings.production import *" in plan.new_files["src/holdfast_settings.py"]
     assert (plan.app["requirements"][0], plan.layers["database"]["engine"]) == ("Pipfile", "galera")
 
@@ -119,6 +120,19 @@ def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
     assert (plan.app["command"], plan.app["health"], plan.app["port"]) == ("node app.js", "/health", 3000)
     assert (plan.environment["PGHOST"], plan.environment["POSTGRES_PASSWORD"]) == ("@@DB_HOST@@", "@@DB_PASSWORD@@")
     assert (plan.environment["PGPORT"], plan.obstacles, plan.new_files) == ("@@DB_PORT@@", [], {})
+
+
+def test_node_gets_the_port_of_its_dockerfile_and_builds_its_frontend(tmp_path: Path) -> None:
+    files = {"app.js": "app.listen(config.port)", "Dockerfile": "FROM node\nEXPOSE 3000"}
+    app = make_plan(tmp_path, NODE | files | {"client/package.json": '{"scripts": {"build": "vite build"}}'}).app
+    assert app["port"] == 3000
+    assert app["build"][-1].startswith("(cd client && npm install")
+
+
+@pytest.mark.parametrize(("setting", "is_needed"), [("", False), ("STATICFILES_DIRS = ['node_modules']", True)])
+def test_django_installs_node_packages_only_if_it_serves_them(tmp_path: Path, setting: str, is_needed: bool) -> None:
+    plan = make_plan(tmp_path, DJANGO | {"package.json": "{}", "shop/settings.py": setting})
+    assert ("/package.json" not in plan.exclude) == is_needed
 
 
 def test_a_program_gets_only_the_data_folder_that_it_uses_and_runs_once(tmp_path: Path) -> None:

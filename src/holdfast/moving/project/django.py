@@ -224,7 +224,8 @@ def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, sett
     is_usable = wsgi_file and not re.search(r"""DJANGO_SETTINGS_MODULE['"]\] *=""", project.read(wsgi_file))
     application = _module_name(wsgi_file, root) if is_usable else "django.core.wsgi:get_wsgi_application()"
     directory = f" --chdir {root.rstrip('/')}" if root else ""
-    manage = f"python {root}manage.py"
+    # Relative paths in the settings must mean the same for these commands as for gunicorn.
+    manage = f"env --chdir={root.rstrip('/')} python manage.py" if root else "python manage.py"
     plan.app["command"] = f"gunicorn --workers 2 --threads 4{directory} {shlex.quote(application)}"
     plan.app["build"] = [f"{manage} collectstatic --noinput"] if "staticfiles" in settings else []
     if folder := _find_prebuilt_static_folder(project, root):
@@ -235,8 +236,10 @@ def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, sett
     if re.search(r"COMPRESS_OFFLINE = (?!False)", settings):
         plan.app["build"].append(f"{manage} compress --force")
     plan.app["before_release"] = f"{manage} migrate --noinput"
-    if "package.json" in project.names and "build" not in project.read_json("package.json").get("scripts", {}):
-        # Without a build script, package.json lists only development tools. Exclude it, or Node would be installed.
+    has_node_build = "build" in project.read_json("package.json").get("scripts", {})
+    serves_node_modules = "node_modules" in settings or "npm.finders" in settings
+    if "package.json" in project.names and not has_node_build and not serves_node_modules:
+        # This package.json lists only development tools. Exclude it, or Node would be installed.
         plan.exclude.append("/package.json")
     if "ASGI_APPLICATION" in settings and "channels" in settings:
         plan.to_do.append("gunicorn cannot serve WebSockets. If Channels uses them, make `command` start daphne.")

@@ -38,6 +38,8 @@ _SESSION_STORE = re.compile("connect-(?!flash)|.*-session-store|express-.*-sessi
 # A URL that is built from variables, but has the engine's default port.
 _FIXED_DATABASE_PORT = re.compile(r"@\$\{[\w.]+\}:(5432|3306)/")
 _FIXED_PORT = re.compile(r"(?i)(?:\.listen\(\s*|\bport\s*=\s*)(\d{4,5})\b")
+_EXPOSED_PORT = re.compile(r"(?m)^EXPOSE +(\d{4,5})\b")
+_FRONTEND_MANIFEST = r"(app|client|frontend|ui|web)/package\.json"
 
 
 def plan_node(project: Project, plan: Plan) -> bool:
@@ -52,7 +54,7 @@ def plan_node(project: Project, plan: Plan) -> bool:
     plan.environment["NODE_ENV"] = "production"
     prisma_providers = set(re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', code))
     add_stores(plan, dependencies | prisma_providers)
-    _plan_start(plan, command, code)
+    _plan_start(project, plan, command, code)
     migration = _find_migration(project, scripts, all_dependencies) if "database" in plan.layers else ""
     plan.app["before_release"] = migration
     _plan_build(project, plan, package)
@@ -97,7 +99,7 @@ def _find_command(project: Project, package: Mapping[str, Any], dependencies: Co
     return next((f"node {name}" for name in main_files if ".listen(" in project.read(name)), "")
 
 
-def _plan_start(plan: Plan, command: str, code: str) -> None:
+def _plan_start(project: Project, plan: Plan, command: str, code: str) -> None:
     """Set the command, the health path and the port."""
     if route := _HEALTH_ROUTE.search(code):
         plan.app |= {"command": command, "health": route[1]}
@@ -108,7 +110,8 @@ def _plan_start(plan: Plan, command: str, code: str) -> None:
         if command.startswith("node "):
             plan.app["command"] = command.replace("node ", f"node --require ./{HEALTH_SCRIPT} ", 1)
         plan.assumed.append(f"The project has no health path, so {HEALTH_SCRIPT} adds /healthz to its server.")
-    if "PORT" not in find_variables(code) and ".listen(" in code and (port := _FIXED_PORT.search(code)):
+    port = _FIXED_PORT.search(code) or _EXPOSED_PORT.search(project.read("Dockerfile"))
+    if port and "PORT" not in find_variables(code) and ".listen(" in code:
         plan.app["port"] = int(port[1])
         plan.found.append(f"The fixed port {port[1]}.")
     if "database" in plan.layers and _FIXED_DATABASE_PORT.search(code):
@@ -157,11 +160,21 @@ def _plan_build(project: Project, plan: Plan, package: Mapping[str, Any]) -> Non
     plan.app |= {"install": False, "packages": ["npm" if runs_npm else "nodejs"], "build_packages": ["npm"]}
     if _NATIVE_PACKAGE.search(project.read("package.json") + project.read("package-lock.json")):
         plan.app["build_packages"].append("build-essential")
+    if not commands[-1].startswith("npm run"):
+        commands += _list_frontend_builds(project)
     plan.app["build"] = commands
     if conflict := node_version_conflict(project.read("package.json"), STABLE):
         plan.assumed.append(
             f"{conflict}. The older version is tried; if it fails, see docs/how-to/containers.md#a-newer-node."
         )
+
+
+def _list_frontend_builds(project: Project) -> Iterator[str]:
+    """Yield a command for each subfolder that has a frontend with its own package.json and build script."""
+    for manifest in project.find(_FRONTEND_MANIFEST):
+        if "build" in _read_section(project.read_json(manifest), "scripts"):
+            folder = manifest.partition("/")[0]
+            yield f"(cd {folder} && npm install --include=dev --no-fund && npm run build && rm -rf node_modules)"
 
 
 def _plan_next_build(plan: Plan) -> None:

@@ -202,7 +202,9 @@ def _plan_php_database(plan: Plan, code: str) -> None:
     if not database:
         return
     if "sqlite" in drivers and not reads_environment:
-        plan.assumed.append(f"The site uses SQLite, although it has code for {database} too (docs/how-to/php.md).")
+        plan.assumed.append(
+            f"The site needs no database server, although it has code for {database} (docs/how-to/php.md)."
+        )
         return
     add_database(plan, database)
     plan.app["database_tls"] = False
