@@ -53,9 +53,10 @@ async def search(
     if on_event and not log_servers:
         for host, reason in failed_hosts.items():
             on_event(Event(f"the log lines of {host} are missing: {reason}"))
-    # The set also removes lines that a log server has stored twice, after a host had to resend them.
-    unique_lines = {line for lines in answers.values() for line in lines}
-    return tuple(sorted(unique_lines))[-query.limit :]
+    # This also removes lines that a log server has stored twice, after a host had to resend them.
+    unique_lines = dict.fromkeys(line for lines in answers.values() for line in lines)
+    # Lines that were written at once, such as a traceback, have the same time. They keep the order of the answer.
+    return tuple(sorted(unique_lines, key=lambda line: (line.at, line.host)))[-query.limit :]
 
 
 async def follow(

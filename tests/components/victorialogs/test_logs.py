@@ -165,6 +165,14 @@ def test_without_a_layer_the_journals_answer_and_a_missing_one_is_named() -> Non
     assert told == [Event("the log lines of c are missing: no answer")]
 
 
+def test_lines_of_the_same_moment_keep_their_order() -> None:
+    texts = ["Traceback:", "File views.py", "File forms.py", "KeyError"]
+    newest_first = "".join(f'{{"__REALTIME_TIMESTAMP":"1","MESSAGE":"{text}"}}\n' for text in reversed(texts))
+    fleet = Fleet({"a": FakeWire("a", lambda *_: Output(0, newest_first))}, {})
+    lines = asyncio.run(search(build_design(TEXT.partition("  logs:")[0]), fleet, LogQuery(), None))
+    assert [line.text for line in lines] == texts
+
+
 def test_no_field_of_a_line_steers_the_terminal() -> None:
     escape = "\x1b]52;c;aWQ=\x07"
     assert "x1b" not in repr(log_line(LogLine(NOW, escape, escape, 6, escape)))
