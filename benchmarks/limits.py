@@ -149,7 +149,7 @@ def flood_logs(folder: Path) -> None:
 
 
 def visit_console(folder: Path) -> None:
-    """Log in to the web console, and request all of its data on as many connections as it accepts."""
+    """Log in to the web console, and request its data repeatedly, using half of the connections it accepts."""
     with subprocess.Popen([*HOLDFAST, "show", "console"], cwd=folder, stderr=subprocess.PIPE, text=True) as tunnel:
         try:
             assert tunnel.stderr
