@@ -1,7 +1,9 @@
 """What the engines contribute to `diagnose`. The samples are answers of PostgreSQL 17, MariaDB 11.8 and Valkey 9."""
 
 import json
+import os
 import re
+import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,6 +11,7 @@ import pytest
 
 from holdfast.components import registry
 from holdfast.components.galera.activity import LITERAL as MARIADB
+from holdfast.components.gluster.service import inspection as gluster_inspection
 from holdfast.components.postgres.activity import LITERAL as POSTGRES
 from holdfast.model.activity import redact_statement
 from holdfast.model.inspection import Inspection, Observation, Strength
@@ -105,14 +108,19 @@ def test_statements_lose_their_values(pattern: re.Pattern[str], statement: str, 
 
 
 @pytest.mark.slow
-def test_a_shared_folder_that_fails_or_hangs_is_a_suspect(tmp_path: Path) -> None:
+def test_a_shared_folder_that_fails_is_a_suspect(tmp_path: Path) -> None:
     inspection = inspection_of("gluster")
 
-    def inspect(folder: Path, timeout_s: float) -> Observation:
-        options = {"mount_point": str(folder), "timeout_s": timeout_s}
+    def inspect(folder: Path) -> Observation:
+        options = {"mount_point": str(folder), "timeout_s": 20}
         return inspection.read(collect(replace(inspection.collect, options=options)))
 
-    assert "for a lookup" in inspect(tmp_path, 20).figures[0]
-    assert "fails: [Errno 2]" in inspect(tmp_path / "gone", 20).suspects[0].summary
-    # The hang is only imitated, by a timeout that is too short for any answer.
-    assert "has not answered" in inspect(tmp_path, 0).suspects[0].summary
+    assert "for a lookup" in inspect(tmp_path).figures[0]
+    assert "fails: [Errno 2]" in inspect(tmp_path / "gone").suspects[0].summary
+
+
+def test_a_shared_folder_that_hangs_is_a_suspect(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The hang is only imitated. The collector's child process inherits this replacement.
+    monkeypatch.setattr(os, "statvfs", lambda _: time.sleep(60))
+    answer = gluster_inspection.collect(str(tmp_path), timeout_s=0.1)
+    assert "has not answered" in inspection_of("gluster").read(answer).suspects[0].summary
