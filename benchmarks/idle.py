@@ -30,8 +30,8 @@ from benchmarks.plan import (
 from benchmarks.usage import Meter
 
 TITLE = "At rest, and how long commands take"
-# The last commit before the cluster was made lighter.
-REFERENCE = "fbc184aa"
+# The last commit before the scripts on servers became one program.
+REFERENCE = "0c4f417f"
 TILL = ROOT / "tests/data/till"
 # The window holds a whole period of every frequent timer.
 SETTLE_S, IDLE_S = 45, 60
@@ -106,7 +106,8 @@ def commands(folder: Path, holdfast: Sequence[str]) -> dict[str, float]:
     def release() -> None:
         with (folder / "shop/shop/pages.py").open("a") as source:
             source.write(f"# {secrets.token_hex()}\n")
-        run([*holdfast, "release", "--app", "app", "--yes"], folder)
+        # The older version has no `--app`; both accept this spelling.
+        run([*holdfast, "release", "app", "--yes"], folder)
 
     found = [timed("`status`", status, 5), timed("`plan`", lambda: plan(folder, holdfast), 5)]
     found.append(timed("`release` of a changed line", release, 5))
