@@ -173,14 +173,26 @@ def test_what_a_failed_create_leaves_heals_by_itself(site: LabCluster) -> None:
     site.ready()
 
 
-def test_an_entry_that_was_cut_off_on_one_server_and_renamed_on_the_others_is_removed(site: LabCluster) -> None:
-    """The others blame that server for the directory, and the engine cannot delete an entry without a gfid."""
+@pytest.mark.parametrize("stop", ["power cut", "clean stop"])
+def test_an_entry_that_was_cut_off_on_one_server_and_renamed_on_the_others_is_removed(
+    site: LabCluster, stop: str
+) -> None:
+    """The others blame that server for the directory, and the engine cannot delete an entry without a gfid.
+
+    The interruption is imitated, by making the entries directly on the brick.
+    """
     as_application(site, "mkdir -p damaged")
     site.inside("b", "bash", "-euc", f"{DAMAGE} touch file.part; mkdir folder.part; ln -s x link.part; sync -f .")
-    site.lab.power_off("b")
+    if stop == "power cut":
+        site.lab.power_off("b")
+    else:
+        site.inside("b", "systemctl", "stop", "glusterd")
     make = "seq 9 >file.part; mkdir folder.part; ln -s x link.part"
     as_application(site, f"cd damaged; {make}; for each in file folder link; do mv $each.part $each; done")
-    site.lab.power_on("b")
+    if stop == "power cut":
+        site.lab.power_on("b")
+    else:
+        site.inside("b", "systemctl", "start", "glusterd")
     site.ready()
     a, b, c = copies(site, "damaged")
     assert a == b == c

@@ -5,11 +5,12 @@ import os
 import threading
 import uuid
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from holdfast.components.gluster.readings import read_folder
-from holdfast.components.gluster.service import comparison, handles, scrubbing
+from holdfast.components.gluster.service import admission, comparison, handles, scrubbing
 from holdfast.components.gluster.service.comparison import (
     MISSING,
     Mounts,
@@ -155,6 +156,30 @@ def test_what_one_brick_alone_has_is_removed_if_the_quarantine_takes_it(
     assert kept == (outvoted_names if has_space else set())
     assert set(removed) == unfinished | kept
     assert set(left) == {"on-two"} | (outvoted_names - kept)
+
+
+@pytest.mark.parametrize("is_serving", [False, True])
+def test_unfinished_entries_are_removed_before_a_brick_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_serving: bool
+) -> None:
+    monkeypatch.setattr(handles, "GFID_XATTR", "user.gfid")
+    monkeypatch.setattr(admission, "read_settings", lambda: SimpleNamespace(brick_path=tmp_path))
+    monkeypatch.setattr(admission, "has_volume_id", lambda: True)
+    monkeypatch.setattr(admission, "is_serving", lambda: is_serving)
+    admission.discard_unfinished_entries()
+    assert tmp_path.is_dir()
+
+    for folder in (".glusterfs", "folder"):
+        (tmp_path / folder).mkdir()
+    for file in ("file", "with-id"):
+        (tmp_path / file).touch()
+    (tmp_path / "link").symlink_to("with-id")
+    (tmp_path / "written").write_text("data")
+    os.setxattr(tmp_path / "with-id", "user.gfid", uuid.uuid4().bytes)
+    before = set(tmp_path.iterdir())
+    admission.discard_unfinished_entries()
+    removed_names = {path.name for path in before - set(tmp_path.iterdir())}
+    assert removed_names == (set() if is_serving else {"file", "folder", "link"})
 
 
 def test_an_entry_gets_back_the_handle_that_a_power_cut_took(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,9 +20,9 @@ from holdfast.host import files, peers
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import retry_call
 
+from . import handles
 from .entries import Entry, last_served_at, locate_entry, read_entry, skip_if_gone, walk
 from .facts import HELD_BACK_FILE, STATE_FOLDER, read_settings
-from .handles import gfid_of
 from .healing import HEAL_INDEX, MARK_PREFIX, PendingCounters, mark_of
 from .preserving import copy_to_quarantine
 from .staleness import choose_sources
@@ -56,6 +56,24 @@ class StaleEntry:
     def is_superseded(self) -> bool:
         """Return whether an application has changed the entry after this brick's version was written."""
         return all(self.peer_entries[peer].changed_ns > self.local_entry.changed_ns for peer in self.sources)
+
+
+def discard_unfinished_entries() -> None:
+    """Remove the entries that the brick process was creating when it ended. Raises OSError.
+
+    Even on SIGTERM, that process can exit after it has created an entry and before it has set the gfid. Self-heal
+    cannot delete such an entry, so the heal of its directory would never end. If the other bricks completed the
+    creation, self-heal copies the entry from them.
+    """
+    if not has_volume_id() or is_serving():
+        return
+    brick = read_settings().brick_path.resolve()
+    since_s = last_served_at(brick) - CLOCK_TOLERANCE_S
+    for name, changed_at in walk(brick):
+        # A brick that has never been served is itself an empty directory without a gfid.
+        if changed_at >= since_s and (path := Path(name)) != brick and handles.is_unfinished(path):
+            handles.remove(brick, path)
+            print(f"unfinished entry removed: {name!a}")
 
 
 def admit_brick() -> None:
@@ -152,7 +170,7 @@ def _replaced_paths(brick: Path, stale_entries: Collection[StaleEntry]) -> list[
     paths = []
     for path, _ in walk(brick):
         with skip_if_gone():
-            if gfid_of(path) in replaced_gfids:
+            if handles.gfid_of(path) in replaced_gfids:
                 paths.append(Path(path).relative_to(brick))
     return paths
 
@@ -168,7 +186,7 @@ def _remove_from_heal_index(brick: Path, folder: Path) -> None:
     """
     for path, _ in walk(folder):
         with skip_if_gone():
-            (brick / HEAL_INDEX / gfid_of(path)).unlink()
+            (brick / HEAL_INDEX / handles.gfid_of(path)).unlink()
 
 
 def _request_heal(brick: Path, entry: StaleEntry) -> None:

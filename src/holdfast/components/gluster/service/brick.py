@@ -1,6 +1,6 @@
 """gluster-brick: the commands that involve other servers' bricks. A brick is one server's copy of the shared files.
 
-gluster-brick admit          before this server's brick starts: compare it with the others
+gluster-brick admit          before this server's brick starts: clean it up, and compare it with the others
 gluster-brick witness        answer another server that compares its brick with this one; stdin is the connection
 gluster-brick load DIR NEW   copy the local directory DIR to the path NEW in a shared folder, straight to all bricks
 gluster-brick current        succeed if this server's brick is up to date, and so may be read instead of the mount
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from holdfast.host.errors import HostError
 
-from .admission import admit_brick
+from .admission import admit_brick, discard_unfinished_entries
 from .freshness import require_current
 from .loading import load_tree
 from .rebuilding import rebuild
@@ -26,6 +26,7 @@ def main(*arguments: str) -> None:
         match arguments:
             case ("admit",):
                 discard_unfinished_load()
+                discard_unfinished_entries()
                 admit_brick()
             case ("witness",):
                 serve()
