@@ -59,21 +59,26 @@ class StaleEntry:
 
 
 def discard_unfinished_entries() -> None:
-    """Remove the entries that the brick process was creating when it ended. Raises OSError.
+    """Remove the entries that the brick process was creating when it ended. Does nothing while that process runs.
 
-    Even on SIGTERM, that process can exit after it has created an entry and before it has set the gfid. Self-heal
+    Even on SIGTERM, the process can exit after it has created an entry and before it has set the gfid. Self-heal
     cannot delete such an entry, so the heal of its directory would never end. If the other bricks completed the
     creation, self-heal copies the entry from them.
     """
     if not has_volume_id() or is_serving():
         return
     brick = read_settings().brick_path.resolve()
-    since_s = last_served_at(brick) - CLOCK_TOLERANCE_S
-    for name, changed_at in walk(brick):
-        # A brick that has never been served is itself an empty directory without a gfid.
-        if changed_at >= since_s and (path := Path(name)) != brick and handles.is_unfinished(path):
+    for path in handles.find_unfinished(brick):
+        # During a reload, the old glusterd may have started the brick process since the search began.
+        if is_serving():
+            return
+        try:
             handles.remove(brick, path)
-            print(f"unfinished entry removed: {name!a}")
+        except OSError as error:
+            # The brick must start in spite of a damaged entry.
+            print(f"cannot remove the unfinished entry {str(path)!a}: {error.strerror}")
+        else:
+            print(f"unfinished entry removed: {str(path)!a}")
 
 
 def admit_brick() -> None:

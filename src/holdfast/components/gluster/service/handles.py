@@ -77,8 +77,13 @@ def is_unfinished(entry: Path) -> bool:
         if stat.S_ISDIR(status.st_mode):
             return not _has_gfid(entry) and not any(entry.iterdir())
         has_contents = stat.S_ISREG(status.st_mode) and status.st_size > 0
-        return not _has_gfid(entry) and not has_contents
+        return not has_contents and not _has_gfid(entry)
     return False
+
+
+def find_unfinished(brick: Path) -> Iterator[Path]:
+    """Yield the entries of a brick whose creation was interrupted. Entries that cannot be read are skipped."""
+    return filter(is_unfinished, _walk_entries(brick))
 
 
 def gfid_of(entry: Path | str) -> str:
