@@ -22,6 +22,7 @@ from holdfast.model.inspection import Inspection
 from holdfast.model.logs import LogSearch
 from holdfast.model.member import Member
 from holdfast.model.monitoring import WebConsole
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.outage import Loss, Outage, outage_if_all_fail
 from holdfast.model.parts import Part
 from holdfast.model.probes import Call, Probe, Reading, Watch
@@ -45,6 +46,7 @@ class Rules:
     - ``check_references``: returns the errors in references to secrets. Only `holdfast check` and plans fail
       on them, because `holdfast secret set` and `holdfast join` must work while a secret is missing.
     - ``weaknesses``: returns the findings in a layer that has no errors.
+    - ``new_defaults``: returns the changed defaults that apply to a layer of a cluster from before version 2.0.
     - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
     - ``files``: the user's small text files, such as certificates, as option → path. Their contents are not part of
       the design.
@@ -58,6 +60,7 @@ class Rules:
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
     check_references: Callable[[Context], Iterable[Problem]] = lambda _context: ()
     weaknesses: Callable[[Spec, Layer], Iterable[Finding]] = lambda _spec, _layer: ()
+    new_defaults: Callable[[Spec, Layer], Iterable[NewDefault]] = lambda _spec, _layer: ()
     outage: Callable[[Context, Loss], Outage] = _DEFAULT_OUTAGE_RULE
     files: Callable[[Layer], Mapping[str, str]] = lambda _layer: {}
     check_files: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (

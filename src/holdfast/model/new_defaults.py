@@ -1,0 +1,17 @@
+"""The defaults that changed in version 2.0. The first plan for an older cluster names those that affect it."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class NewDefault:
+    """A changed default that applies because the cluster file does not choose.
+
+    - ``change``: the new behaviour, such as "backups are on".
+    - ``effect``: what the operator or the customers will notice.
+    - ``old_line``: the setting that keeps the old behaviour, such as "layers.cache.policy: allkeys-lru".
+    """
+
+    change: str
+    effect: str
+    old_line: str
