@@ -44,6 +44,11 @@ def test_what_leads_outside_is_named(options: str, refused: list[str]) -> None:
     assert found(acme.SPEC.replace(OWN, options)) == refused
 
 
+def test_a_lab_never_gets_the_key_of_the_real_certificate() -> None:
+    text = "name: shop\nhosts: {a: 10.0.0.11}\nlayers:\n  edge: {certificate: shop.crt, key: shop.key}\n"
+    assert found(f"{text}  app: {{package: shop, command: shop}}\n") == ["certificate"]
+
+
 def test_it_is_refused_before_a_lab_is_made_and_when_it_is_added_later(tmp_path: Path) -> None:
     file = furnished(tmp_path, spec_on_page(Topology.LAYER2).replace("{vip:", "{acme: o@example.org, vip:")).file
     with pytest.raises(UsageError, match="would order real certificates"):

@@ -66,6 +66,8 @@ def _find_edge_exits(spec: Spec) -> Iterator[str]:
     edge = spec.edge
     if edge.acme and not _is_in_lab(spec, _host_of(edge.acme_server)):
         yield "`acme` would order real certificates"
+    if any("key" in registry()[layer.engine].rules.files(layer) for layer in spec.of_kind("edge")):
+        yield "`certificate` and `key` would give test machines the real certificate's private key"
     if edge.acme_dns and not _is_in_lab(spec, edge.acme_dns.server or ""):
         yield "`acme_dns` would change real DNS records"
     if edge.announce and not _stays_in_lab(spec, edge.announce):
