@@ -22,13 +22,22 @@ from tests.support.toy_engines import TOYS, spec
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("key", "drains"), [("file:/etc/store.conf", ["drain b", "undrain b"]), ("unit:store.service", ["drain b"])]
+    ("key", "exit_code", "drains"),
+    [
+        ("file:/etc/store.conf", 0, ["drain b", "undrain b"]),
+        ("unit:store.service", 0, ["drain b", "undrain b"]),
+        ("unit:store.service", 1, ["drain b"]),
+    ],
 )
-def test_a_member_that_fails_is_put_back_only_if_untouched(tmp_path: Path, key: str, drains: list[str]) -> None:
+def test_a_member_whose_change_fails_is_undrained_if_it_is_healthy(
+    tmp_path: Path, key: str, exit_code: int, drains: list[str]
+) -> None:
     lab = Lab(tmp_path)
     lab.roles(a="leader", b="replica", c="replica")
     lab.apply()
     lab.machines["b"].fails_at = key
+    probes = {"store@b/role": {"exit_code": exit_code, "stdout": "replica", "stderr": ""}}
+    lab.machines["b"].probes_after["file:/etc/store.conf"] = probes
     with pytest.raises(RunError, match="cannot be done"):
         lab.apply(spec(size=11))
     assert [text for text in lab.machines["a"].done if "drain" in text] == drains

@@ -5,7 +5,6 @@ begins; see `gate.py`.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from itertools import chain, dropwhile
 from typing import Any
@@ -19,7 +18,7 @@ from holdfast.runner import gate
 from holdfast.runner.acting import act, act_on_hosts, install_program, run_concurrently
 from holdfast.runner.applications import apply_separately, find_separate_components, select_followers
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import drained, undrain_member
+from holdfast.runner.drain import drained
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, inspect_hosts
 from holdfast.runner.gate import (
@@ -317,12 +316,7 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
         await wait_for_standbys(ctx, member.component, standby_count)
     async with drained(ctx, member):
         parts = _select_parts_to_apply(ctx.design, member, changes)
-        try:
-            await act_on_hosts(ctx, {member: parts}, find_units_to_restart({member: changes}))
-        except RunError:
-            with suppress(RunError):
-                await _undrain_if_unchanged(ctx, member, changes)
-            raise
+        await act_on_hosts(ctx, {member: parts}, find_units_to_restart({member: changes}))
         if await gate.needs_steps(ctx, member):
             # The member is waiting for a step that `select_due_changes` has deferred, such as the restart for a
             # parameter that has just changed.
@@ -332,14 +326,6 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
             # the next round of `_apply_stage` runs it again.
             await wait_for(ctx, (member,), gate.recovering_members)
     await wait_for_standbys(ctx, member.component, standby_count)
-
-
-async def _undrain_if_unchanged(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
-    """Undrain a member if it rejected its changes and is still healthy. Raises RunError."""
-    remaining_keys = {change.key for change in (await fetch_current_changes(ctx, (member,))).get(member, ())}
-    untouched = all(change.key in remaining_keys for change in changes if _interrupts([change]))
-    if untouched and not gate.unhealthy_members(await observe_members(ctx, (member,))):
-        await undrain_member(ctx, member)
 
 
 async def restart(ctx: RunContext, component: str) -> None:

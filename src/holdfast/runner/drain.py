@@ -1,7 +1,7 @@
 """Drain a member, so that clients stop using it before it is changed, and undrain it afterwards."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 from holdfast.design.design import Design
@@ -11,7 +11,7 @@ from holdfast.model.probes import State
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import observe_members
+from holdfast.runner.gate import observe_members, unhealthy_members
 from holdfast.wire.base import WireError
 
 COMMAND_TIMEOUT_S = 30.0
@@ -45,14 +45,27 @@ async def undrain_member(ctx: RunContext, member: Member) -> None:
     )
 
 
+async def undrain_members(ctx: RunContext, members: Iterable[Member]) -> None:
+    """Undrain members after a failure, on every client that still answers."""
+    for member in members:
+        for client, drain in find_drains(ctx, member).items():
+            with suppress(RunError, WireError):
+                await ctx.fleet.run(client.host, drain.undrain_argv, COMMAND_TIMEOUT_S)
+
+
 @asynccontextmanager
 async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
-    """Drain a member for the duration of a block; it stays drained if the block fails. Raises RunError."""
-    await drain_member(ctx, member)
-    async with AsyncExitStack() as stack:
-        for client in find_folder_clients(ctx.design, member):
-            await stack.enter_async_context(_drained_if_redundant(ctx, client))
-        yield
+    """Drain a member for the duration of a block. It stays drained if that fails and it is unhealthy."""
+    try:
+        await drain_member(ctx, member)
+        async with AsyncExitStack() as stack:
+            for client in find_folder_clients(ctx.design, member):
+                await stack.enter_async_context(_drained_if_redundant(ctx, client))
+            yield
+    except (RunError, WireError):
+        if find_drains(ctx, member) and not unhealthy_members(await observe_members(ctx, (member,))):
+            await undrain_members(ctx, (member,))
+        raise
     await undrain_member(ctx, member)
 
 
@@ -91,9 +104,10 @@ async def local_services_drained(ctx: RunContext, member: Member) -> AsyncIterat
     servers = (binding.server for binding in design.contexts[member].bindings if binding.server.host == member.host)
     candidates = (design.components[server.component].drain_host(design.contexts[server]) for server in servers)
     drains = [drain for drain in candidates if drain]
-    for drain in drains:
-        await ctx.fleet.run(member.host, drain.drain_argv, COMMAND_TIMEOUT_S)
-        await asyncio.sleep(drain.settle_s)
-    yield
-    for drain in drains:
-        await ctx.fleet.run(member.host, drain.undrain_argv, COMMAND_TIMEOUT_S)
+    async with AsyncExitStack() as stack:
+        for drain in drains:
+            # These drains have no timer that ends them, so they are undone after a failure too.
+            stack.push_async_callback(ctx.fleet.run, member.host, drain.undrain_argv, COMMAND_TIMEOUT_S)
+            await ctx.fleet.run(member.host, drain.drain_argv, COMMAND_TIMEOUT_S)
+            await asyncio.sleep(drain.settle_s)
+        yield

@@ -3,15 +3,17 @@
 import asyncio
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from holdfast.design.design import make_design
 from holdfast.design.load import load, release_of
-from holdfast.model.errors import UsageError
+from holdfast.model.errors import KnownError, UsageError
 from holdfast.model.spec import Source, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.drain import undrain_members
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
@@ -191,5 +193,21 @@ def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) 
     previous_cluster = _cluster_with_release(
         cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.excluded_hosts)
     )
-    asyncio.run(previous_cluster.apply(asyncio.run(previous_cluster.plan()), "rollback"))
+    try:
+        asyncio.run(previous_cluster.apply(asyncio.run(previous_cluster.plan()), "rollback"))
+    except KnownError:
+        asyncio.run(_undrain_application(previous_cluster, layer))
+        raise
     Releases.beside(cluster.file).prune()
+
+
+async def _undrain_application(cluster: Cluster, layer: str) -> None:
+    """Undrain an application on all hosts, healthy or not.
+
+    If the previous release fails too, the cause lies elsewhere and may pass. The balancers' own health checks keep
+    requests from a host until then, whereas a drain would keep it out of use afterwards.
+    """
+    with suppress(KnownError):
+        async with cluster.hold_lock("rollback") as fleet:
+            members = cluster.design.members_of(cluster.design.member_name_for(layer))
+            await undrain_members(cluster.make_context(fleet), members)
