@@ -2,6 +2,7 @@
 
 import re
 import sys
+from dataclasses import replace
 from getpass import getpass
 from pathlib import Path
 from typing import Annotated
@@ -9,8 +10,11 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import AppOption, FileOption, Format, OutputOption, TimeoutOption, YesOption, emit
+from holdfast.design.design import make_design
+from holdfast.design.references import find_reference_problems
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import operator_secret
+from holdfast.model.spec import Problem, Spec
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
 from holdfast.views.terminal import say, show
@@ -25,6 +29,8 @@ def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUST
     """Give an application a secret environment variable.
 
     It prompts for the value, or reads it from standard input. A trailing newline is removed.
+
+    A variable that the cluster provides, such as DATABASE_URL, is refused unless the cluster file gives it up.
     """
     value = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
     if not value.strip() or "\0" in value:
@@ -59,9 +65,23 @@ def _store_secret(file: Path, app: str, name: str, value: str) -> str:
         raise UsageError(
             f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
         )
+    if value:
+        _refuse_override(cluster.design.spec, layer, name)
     cluster.vault.set_operator_secret(operator_secret(layer, name).name, value)
     cluster.vault.save()
     return layer
+
+
+def _refuse_override(spec: Spec, layer: str, name: str) -> None:
+    """Raise UsageError if a secret of this name would make the cluster file invalid."""
+
+    def find_problems(*names: str) -> list[Problem]:
+        return find_reference_problems(make_design(replace(spec, secret_variables={layer: names})))
+
+    other_problems = [problem.path for problem in find_problems()]
+    for problem in find_problems(name):
+        if problem.path not in other_problems:
+            raise UsageError(f"{problem.message}; nothing was changed\n{problem.hint}")
 
 
 def secret_rotate(

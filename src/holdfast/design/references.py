@@ -11,19 +11,21 @@ from holdfast.model.spec import Problem
 
 
 def refuse_unknown_references(file: Path, design: Design) -> None:
-    """Raise SpecError if the cluster file refers to a variable or secret that does not exist."""
-    if problems := _find_problems(design):
+    """Raise SpecError for a reference to an unknown variable or secret, or a secret that hides a variable."""
+    if problems := find_reference_problems(design):
         raise SpecError(locate_problems(cluster_text(file), str(file), problems))
 
 
 def reference_findings(design: Design) -> list[Finding]:
     """Return a finding for each reference to an unknown variable or secret."""
     return [
-        Finding(problem.message, ".".join(map(str, problem.path)), problem.hint) for problem in _find_problems(design)
+        Finding(problem.message, ".".join(map(str, problem.path)), problem.hint)
+        for problem in find_reference_problems(design)
     ]
 
 
-def _find_problems(design: Design) -> list[Problem]:
+def find_reference_problems(design: Design) -> list[Problem]:
+    """Return the problems that depend on which secrets are set."""
     problems = (
         problem
         for member, context in design.contexts.items()

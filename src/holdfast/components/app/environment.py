@@ -67,7 +67,8 @@ def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
 
 
 def check_references(context: Context) -> Iterator[Problem]:
-    """Yield a problem for each reference in the option ``environment`` that has no value."""
+    """Yield a problem for each reference that has no value, and for each secret that hides a layer's variable."""
+    yield from _check_overrides(context)
     layer = context.layer
     known_variables = _reference_only_variables(context) | _common_variables(context) | _host_variables(context)
     data_store_variables = _database_variables(context) | _cache_url_fields(context)
@@ -82,6 +83,33 @@ def check_references(context: Context) -> Iterator[Problem]:
             choices = suggest_spelling(name, known_variables) or f"available: {', '.join(sorted(known_variables))}."
             hint = f"{choices} To set it as a secret: holdfast secret set {name} --app {layer.name}"
             yield Problem(("layers", layer.name, "environment", variable), message, hint)
+
+
+def _check_overrides(context: Context) -> Iterator[Problem]:
+    """Refuse a secret that would take the place of a layer's value, unless the cluster file says so.
+
+    Settings that come from another provider usually include DATABASE_URL, which leads to the old database.
+    """
+    layer, options = context.layer, AppOptions.of(context.layer)
+    shard_names = shard_layers_by_variable(context.spec, layer)
+    in_environment = {"HOST", "PORT", *shard_names, *_database_variables(context), *_cache_variables(context)}
+    provided = in_environment | _reference_only_variables(context).keys()
+    references = {name: set(REFERENCE.findall(text)) & provided for name, text in options.environment.items()}
+    # The files under `settings` are not read here, and may refer to any variable.
+    used = set(provided) if options.settings else in_environment - references.keys()
+    for name, referenced_names in references.items():
+        if referenced_names:
+            used |= {name, *referenced_names}
+    for name in sorted(used.intersection(options.secrets)):
+        yield Problem(("layers", layer.name, "secrets"), f"{name} is set by the layer itself", "leave it out")
+    for name in sorted(used.intersection(operator_variable_names(context))):
+        if options.environment.get(name) != f"@@{name}@@":
+            message = f"the secret {name} would replace the value that the cluster gives to {layer.name}"
+            hint = (
+                f'if that is what you want, write `{name}: "@@{name}@@"` under `environment`; '
+                f"otherwise do not set it, or run holdfast secret remove {name} --app {layer.name}"
+            )
+            yield Problem(("layers", layer.name), message, hint)
 
 
 def _with_user_variables(context: Context, provided: dict[str, str]) -> dict[str, str]:
