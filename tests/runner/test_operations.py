@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.task import Task
-from holdfast.runner.errors import RunError
-from holdfast.runner.lock import LockedError, measurement_lock
+from holdfast.runner.errors import LockedError, RunError
+from holdfast.runner.lock import measurement_lock
 from holdfast.runner.operation import Operation
 from holdfast.runner.runs import past_runs
 from holdfast.wire.base import WireError

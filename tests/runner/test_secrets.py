@@ -14,7 +14,8 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.runner.manifest import render_content
 from holdfast.runner.onhost.variables import variable_digests
-from holdfast.runner.vault import Vault, VaultError
+from holdfast.runner.vault import Vault
+from holdfast.runner.vault_file import VaultError
 from tests.support.cli import Desk
 
 KEY = 'sk_"live$\\ %i x`y'

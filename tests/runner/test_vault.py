@@ -9,7 +9,8 @@ import pytest
 
 from holdfast.design.design import make_design
 from holdfast.runner.authority import now
-from holdfast.runner.vault import Vault, VaultError
+from holdfast.runner.vault import Vault
+from holdfast.runner.vault_file import VaultError
 from tests.support.toy_engines import TOYS, spec
 
 DESIGN = make_design(spec(), TOYS)

@@ -15,7 +15,8 @@ from holdfast.views.findings import findings_lines
 from holdfast.views.tables import explain_lines
 from holdfast.views.terminal import show
 from holdfast.workflows.check import collect_findings, summarize_file
-from holdfast.workflows.clusters import CLUSTER_FILE, open_design
+from holdfast.workflows.clusters import CLUSTER_FILE, open_design, state_folder
+from holdfast.workflows.tracked_state import refuse_tracked_state
 
 
 def check(
@@ -28,6 +29,7 @@ def check(
 ) -> None:
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
+    refuse_tracked_state(state_folder(file))
     # The cluster file may refer to secrets, which are stored in the vault. Without the vault (as in CI), a reference
     # to an unknown name may still be valid, so it is reported as a finding instead of an error.
     if (file.parent / ".holdfast/vault.json").exists():

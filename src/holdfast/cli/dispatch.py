@@ -4,21 +4,27 @@
 `lab.py`. A verb's module is imported on demand, which keeps startup fast.
 """
 
+import os
 import signal
 from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from importlib.util import find_spec
-from typing import Any
+from pathlib import Path
+from typing import Any, cast
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
 from holdfast.cli.common import report_error
+from holdfast.cli.ownership import STATE_FOLDER
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, VERBS
 from holdfast.model.aliases import ALIASES, expand_alias
 from holdfast.model.errors import KnownError, StoppedError
 
 PACKAGE = "holdfast.cli"
+# Imported on demand too, because the help does not need it.
+FOLDER_MODULE = "holdfast.runner.folder"
 
 
 def _hide_flag_metavars(params: list[Any]) -> list[Any]:
@@ -29,7 +35,19 @@ def _hide_flag_metavars(params: list[Any]) -> list[Any]:
     return params
 
 
+def _in_state_folder(ctx: Any) -> AbstractContextManager[None]:
+    """Return the context in which a verb that takes a cluster file runs; see `runner/folder.py`."""
+    if file := ctx.params.get("file"):
+        folder = Path(os.path.realpath(file)).parent / STATE_FOLDER
+        return cast("AbstractContextManager[None]", import_module(FOLDER_MODULE).command_in(folder, ctx.info_name))
+    return nullcontext()
+
+
 class _Verb(TyperCommand):
+    def invoke(self, ctx: Any) -> Any:
+        with _in_state_folder(ctx):
+            return super().invoke(ctx)
+
     def get_params(self, ctx: Any) -> list[Any]:
         return _hide_flag_metavars(super().get_params(ctx))
 
@@ -56,7 +74,8 @@ class VerbGroup(TyperGroup):
         """Run a verb. Expected errors end with a message and an exit code instead of a traceback."""
         try:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
-            return super().invoke(ctx)
+            with _in_state_folder(ctx):
+                return super().invoke(ctx)
         except KeyboardInterrupt:
             # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported. Nothing
             # has been changed by then, so the message for read-only commands (the section `LOOK`) applies.

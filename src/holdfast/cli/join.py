@@ -14,6 +14,10 @@ def join(
     backup_folder: Annotated[
         Path | None, typer.Option("--from", help="If all servers are lost: a state folder restored from a backup.")
     ] = None,
+    host_key: Annotated[
+        list[str] | None,
+        typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
+    ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Get the cluster's secrets, releases and history from its servers into this folder.
@@ -22,7 +26,7 @@ def join(
     recovery key. It takes that key from HOLDFAST_RECOVERY_KEY or from this folder, and otherwise prompts for it. If
     all servers are new, the state is downloaded through them from the off-site backups.
 
-    In a new folder, any SSH host key is accepted. To prevent that, name the host keys in the cluster file, or set
-    HOLDFAST_HOST_KEYS to the content of an operator's .holdfast/known_hosts.json.
+    A new folder accepts only the SSH host keys in cluster-host-keys.json, which the first apply writes beside the
+    cluster file. If servers were reinstalled, give their new keys with --host-key.
     """
-    join_cluster(file, backup_folder)
+    join_cluster(file, backup_folder, host_key or [])

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 # This repeats `runner.vault.FOLDER`, because importing that module would slow down the start of every command.
-_STATE_FOLDER = ".holdfast"
+STATE_FOLDER = ".holdfast"
 
 
 @contextmanager
@@ -32,13 +32,13 @@ def files_owned_by_user() -> Iterator[None]:
         return
     # An existing state folder is included only if the current folder is the user's own. In a shared folder such as
     # /tmp, the state folder may rightly belong to root.
-    created_paths = {Path(_STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
+    created_paths = {Path(STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
 
     def record_created_path(event: str, arguments: tuple[Any, ...]) -> None:
         with suppress(OSError):
             if path := _created_path(event, arguments):
                 # For a path inside a state folder, record that whole folder.
-                state_folder = next((folder for folder in path.parents if folder.name == _STATE_FOLDER), None)
+                state_folder = next((folder for folder in path.parents if folder.name == STATE_FOLDER), None)
                 created_paths.add(state_folder or path)
 
     sys.addaudithook(record_created_path)

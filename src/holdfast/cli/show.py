@@ -13,7 +13,7 @@ from holdfast.design.design import to_json_data
 from holdfast.design.render import render_design
 from holdfast.model.errors import UsageError
 from holdfast.model.monitoring import WebConsole
-from holdfast.runner import state
+from holdfast.runner import state_fetching
 from holdfast.runner.authority import now
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -99,7 +99,7 @@ async def _pull_runs(cluster: Cluster) -> None:
     """Download the records of other operators' commands from the servers."""
     async with cluster.open_fleet() as fleet:
         try:
-            await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
+            await state_fetching.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
         except RunError as error:
             say(f"runs of other operators may be missing: {error}")
 

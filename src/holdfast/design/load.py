@@ -40,7 +40,7 @@ from holdfast.model.tree import is_excluded
 Components = Mapping[str, Component] | None
 # As the file name, this means standard input. Relative paths then start at the current folder.
 STDIN = Path("-")
-CLUSTER_FILE = "cluster.yaml"
+CLUSTER_FILE, HOST_KEYS_FILE = "cluster.yaml", "cluster-host-keys.json"
 MAX_FILE_BYTES = 1024 * 1024
 MAX_SOURCE_FILES = 200_000
 MAX_SOURCE_BYTES = 4 * 1024**3
@@ -124,7 +124,7 @@ def private_files(file: Path, spec: Spec, components: Components = None) -> File
     names |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
     key_files = {folder / Path(name).expanduser() for name in (*names, spec.ssh.key) if name}
     file_ids = set[tuple[int, int]]()
-    for path in {folder / CLUSTER_FILE, folder / file.name} | key_files:
+    for path in {folder / CLUSTER_FILE, folder / file.name, folder / HOST_KEYS_FILE} | key_files:
         with suppress(OSError):
             pattern = re.compile(_BACKUP_COPY_PATTERN.format(re.escape(path.name)))
             copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))

@@ -58,6 +58,6 @@ def expand_alias(args: Sequence[str]) -> list[str]:
 def respell_command(stored_command: str) -> str:
     """Return a stored command, such as ``replace b``, in the current spelling: ``host replace b``."""
     args = expand_alias(stored_command.split(" "))
-    if args[:2] == ["app", "restart"]:
+    if args[:2] == ["app", "restart"] and args[2:]:
         args.insert(2, "--layer")
     return " ".join(args)

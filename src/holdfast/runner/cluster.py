@@ -39,7 +39,9 @@ from holdfast.runner.builds import BuildInputs
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Connect, Fleet, connect_fleet, inspect_hosts, list_backups, observe, survey
+from holdfast.runner.folder import claim
 from holdfast.runner.gate import observe_roles
+from holdfast.runner.host_keys import record_host_keys
 from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
 from holdfast.runner.mail import find_mail_left_behind
@@ -95,7 +97,7 @@ class Cluster:
         """
         refuse_layout(self.vault.path.parent, self.design)
         async with self.open_fleet() as fleet:
-            return await self._plan_on(fleet)
+            return await state.with_outdated_copies(await self._plan_on(fleet), fleet, self.vault)
 
     async def build(self, layer: str, recipe: Recipe, release: str, source: Tree) -> None:
         """Build a release on a host of the application; see `builds.build`. Raises RunError, UnreachableError."""
@@ -120,20 +122,6 @@ class Cluster:
         async with nullcontext(fleet) if fleet else self.open_fleet() as hosts:
             readings = await survey(self.design, hosts)
             return derive_status(self.design, await with_root_causes(self.design, hosts, values, readings, thorough))
-
-    async def pull_state(self, key: str) -> state.JoinResult:
-        """Fetch the newest state from the servers, or else from off-site storage. Raises RunError."""
-        copies, folder = self.design.state_copies(), self.vault.path.parent
-        async with self.require_fleet() as fleet:
-            try:
-                return await state.pull(fleet, key, folder)
-            except state.NoStateError:
-                if not copies:
-                    raise
-            host, wire = next(iter(fleet.wires.items()))
-            storage_names = " and ".join(dict.fromkeys(state_copy.location for state_copy in copies))
-            self.on_event(Event(f"no server has the cluster's state: {host} is fetching it from {storage_names}"))
-            return await state.pull_from_storage(wire, copies, self.vault.read_user_files(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
         """Probe only the given members and return their readings. Members on excluded hosts get `NOT_ASKED`.
@@ -299,9 +287,11 @@ class Cluster:
 
         ``interim`` means that ``command`` has not succeeded yet.
         """
-        key = self.vault.recovery_key
+        self.vault.ensure_recovery_key()
         self.vault.save()
-        failures = await state.push(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)
+        if notice := record_host_keys(self.file, self.design.spec):
+            ctx.report(notice)
+        failures = await state.push(self.design, ctx.fleet, self.vault.path.parent, command, interim)
         for host, reason in failures.items():
             ctx.report(f"{host} still has an older copy of the cluster's state: {reason}")
 
@@ -313,6 +303,7 @@ class Cluster:
             run.append_event(event)
             self.on_event(event)
 
+        claim(self.vault.path.parent)
         async with self.open_fleet() as fleet, locked(fleet, command) as running_tasks:
             if fleet.unreachable:
                 raise UnreachableError(
@@ -344,6 +335,7 @@ class Cluster:
     @asynccontextmanager
     async def hold_lock(self, command: str) -> AsyncIterator[Fleet]:
         """Yield the fleet under the lock, so that nobody else changes the cluster. Raises LockedError."""
+        claim(self.vault.path.parent)
         async with self.open_fleet() as fleet, locked(fleet, command):
             yield fleet
 

@@ -15,3 +15,9 @@ class UnreachableError(RunError):
     """Hosts are unreachable, so nothing was started; the message names them and the reasons."""
 
     exit = Exit.DEGRADED
+
+
+class LockedError(KnownError):
+    """Somebody else is changing the cluster; the message says who, from where and since when."""
+
+    exit = Exit.LOCKED

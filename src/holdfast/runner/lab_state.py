@@ -9,6 +9,7 @@ from pathlib import Path
 
 from holdfast.host import files
 from holdfast.model.errors import UsageError
+from holdfast.runner.folder import IGNORE_FILE, claim, vault_lock
 from holdfast.runner.runs import read_json
 from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 
@@ -68,18 +69,20 @@ def retire_lab_state(folder: Path) -> bool:
     key = folder / LAB_KEY_FILE
     if not has_lab(folder) and not is_left_by_lab(folder):
         return False
-    kept_names = [*_KEPT_FOLDERS, key.parent.name]
+    claim(folder)
+    kept_names = [*_KEPT_FOLDERS, IGNORE_FILE, key.parent.name, *(path.name for path in folder.glob("*.lock"))]
     if not has_lab(folder):
         # The lab was removed earlier, so any stored host keys belong to real servers.
         kept_names.append(HOST_KEYS)
     is_real = has_changed_real_servers(folder)
-    entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]
-    # A lab's state is recognized by ca.crt and the SSH key. They are taken away last, so that the command still
-    # recognizes the state if it is interrupted and repeated.
-    for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
-        target = path.parent / FORMER_LAB / path.name
-        make_private_folder(target.parent)
-        files.remove(target)
-        files.move(path, target)
+    with vault_lock(folder):
+        entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]
+        # A lab's state is recognized by ca.crt and the SSH key. They are taken away last, so that the command still
+        # recognizes the state if it is interrupted and repeated.
+        for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
+            target = path.parent / FORMER_LAB / path.name
+            make_private_folder(target.parent)
+            files.remove(target)
+            files.move(path, target)
     files.remove(key.parent.resolve() / key.name)
     return bool(entries)

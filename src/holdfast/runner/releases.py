@@ -25,6 +25,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.files import move, remove, replace, temporary_folder
 from holdfast.model.recipe import split_release_name
 from holdfast.runner.errors import RunError
+from holdfast.runner.folder import claim
 from holdfast.runner.onhost.archives import extract_safely
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE_NAME_PATTERN, PIECES, group_into_bundles, piece_name
 from holdfast.runner.vault import FOLDER, make_private_folder
@@ -103,6 +104,7 @@ class Releases:
     @contextmanager
     def open_new_archive(self, digest: str) -> Iterator[BinaryIO]:
         """Yield a file to write an archive into; it is stored under ``digest`` if the block succeeds."""
+        claim(self.folder)
         path = self._path(digest)
         make_private_folder(path.parent)
         with temporary_folder(path.parent.resolve()) as folder:
@@ -196,7 +198,9 @@ class Releases:
 
     def end_rollback(self, layer: str) -> None:
         """Remove the record that `begin_rollback` has written, if there is one."""
-        remove(self.folder.resolve() / f"{ROLLBACK_PREFIX}{layer}")
+        if (path := self.folder.resolve() / f"{ROLLBACK_PREFIX}{layer}").exists():
+            claim(self.folder)
+            remove(path)
 
     def mark_live(self) -> None:
         """Mark provisional releases as live. Call this once every host runs the selected releases."""
@@ -210,11 +214,13 @@ class Releases:
         return (self.folder / "release", *self.folder.glob("release-*"))
 
     def _write(self, path: Path, record: dict[str, Any]) -> None:
+        claim(self.folder)
         make_private_folder(self.folder)
         replace(path.resolve(), json.dumps(record) + "\n", 0o600)
 
     def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
+        claim(self.folder)
         history_files = (*self._history_files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
         releases = (release for path in history_files for release in _history_of(_read_record(path)))
         needed_digests = {digest for release in releases for digest in split_release_name(release)}

@@ -27,11 +27,12 @@ from holdfast.model.probes import State
 from holdfast.model.spec import Host
 from holdfast.runner import converge, membership, removal, transfers
 from holdfast.runner.context import RunContext
-from holdfast.runner.errors import RunError, UnreachableError
+from holdfast.runner.errors import LockedError, RunError, UnreachableError
 from holdfast.runner.fleet import Fleet, find_unlisted_backups, inspect_hosts, list_backups, observe
+from holdfast.runner.folder import claim
 from holdfast.runner.key_pairs import ensure_key_pairs
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT
-from holdfast.runner.lock import LockedError, locked
+from holdfast.runner.lock import locked
 from holdfast.runner.mail import find_stranded_mail
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
@@ -77,6 +78,7 @@ def write_layout(folder: Path, layout: Layout) -> None:
     ``highest_folder_number``, the highest number that an off-site backup folder has ever had, is carried over from
     the previous layout, because the cluster file does not show it.
     """
+    claim(folder)
     stored_layout = read_layout(folder)
     if previous_layout := stored_layout or read_layout(folder, FORMER_LAYOUT):
         layout = replace(
@@ -93,6 +95,7 @@ def write_layout(folder: Path, layout: Layout) -> None:
 def forget_layout(folder: Path) -> None:
     """Forget a cluster's servers after all were lost, so that the next apply may name any other hosts."""
     if (layout_file := folder.resolve() / LAYOUT).exists():
+        claim(folder)
         files.move(layout_file, layout_file.with_name(FORMER_LAYOUT))
 
 

@@ -1,6 +1,5 @@
 """The vault: generated secrets and certificates, in a file of mode 0600 in ``.holdfast/`` beside the cluster file."""
 
-import json
 import secrets
 import string
 from collections.abc import Mapping
@@ -13,7 +12,6 @@ from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
 from holdfast.design.load import read_small_text
 from holdfast.host import files, records
-from holdfast.model.errors import KnownError
 from holdfast.model.first_layers import FIRST_LAYER_PREFIX, first_layer_records
 from holdfast.model.live_import import LIVE_IMPORT_PREFIX
 from holdfast.model.parts import (
@@ -43,6 +41,8 @@ from holdfast.runner.authority import (
     new_successor_authority,
     renew_authority,
 )
+from holdfast.runner.folder import VAULT_FILE, FolderChangedError
+from holdfast.runner.vault_file import VaultError, merging_changes, read_values
 from holdfast.runner.version import OBSOLETE_VERSION
 
 FOLDER = ".holdfast"
@@ -66,10 +66,6 @@ _ALPHABET = string.ascii_letters + string.digits
 _RECOVERY_KEY_ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
 
-class VaultError(KnownError):
-    """The vault cannot be read or does not belong to this cluster; the message gives the remedy."""
-
-
 class Vault:
     """A cluster's secrets and certificates, by name. Only `save` writes to disk, so planning leaves no trace."""
 
@@ -81,13 +77,8 @@ class Vault:
     @classmethod
     def beside(cls, cluster_file: Path) -> "Vault":
         """Open the vault of a cluster file; an empty one when there is none. Raises VaultError."""
-        path = cluster_file.resolve().parent / FOLDER / "vault.json"
-        try:
-            return cls(path, json.loads(path.read_text()))
-        except FileNotFoundError:
-            return cls(path, {})
-        except (OSError, ValueError) as error:
-            raise VaultError(f"{path} cannot be read: {error}") from error
+        path = cluster_file.resolve().parent / FOLDER / VAULT_FILE
+        return cls(path, read_values(path))
 
     @property
     def id(self) -> str:
@@ -97,8 +88,13 @@ class Vault:
     @property
     def recovery_key(self) -> str:
         """The key that decrypts the servers' copies of this vault: 140 random bits, to be written on paper."""
+        self.ensure_recovery_key()
+        return self._values[RECOVERY]
+
+    def ensure_recovery_key(self) -> None:
+        """Generate a recovery key (in memory) if there is none."""
         groups = ("".join(secrets.choice(_RECOVERY_KEY_ALPHABET) for _ in range(4)) for _ in range(7))
-        return self._values.setdefault(RECOVERY, "-".join(groups))
+        self._values.setdefault(RECOVERY, "-".join(groups))
 
     def values_for(self, design: Design, now: datetime) -> dict[str, str]:
         """Return all values that a design references, generating missing and expiring ones (in memory).
@@ -305,24 +301,25 @@ class Vault:
         return self._values != self._saved_values
 
     def save(self) -> None:
-        """Write the vault atomically, readable by its owner only."""
+        """Write this vault's changes into the file, and keep what other commands have changed there meanwhile.
+
+        Their changes stay out of this object, because the running command has made its plan without them.
+        Raises FolderChangedError if both have changed the same value, and LockedError.
+        """
         if not self.has_unsaved_changes and self.path.exists():
             return
-        make_private_folder(self.path.parent)
-        files.replace(self.path.resolve(), json.dumps(self._values, indent=1, sort_keys=True), 0o600)
+        with merging_changes(self.path, self._saved_values, self._values) as merged_values:
+            # The CA certificate is public, for browsers and clients. The first apply creates it.
+            if browser_ca := merged_values.get(f"{BROWSER_CA}.crt"):
+                bundle = browser_ca + merged_values.get(old_value_name(f"{BROWSER_CA}.crt"), "")
+                files.replace(self.path.parent.resolve() / "ca.crt", bundle)
         self._saved_values = dict(self._values)
-        self._export_ca()
-
-    def _export_ca(self) -> None:
-        # The CA certificate is public, for browsers and clients. The first apply creates it.
-        if browser_ca := self._values.get(f"{BROWSER_CA}.crt"):
-            bundle = browser_ca + self._values.get(old_value_name(f"{BROWSER_CA}.crt"), "")
-            files.replace(self.path.parent.resolve() / "ca.crt", bundle)
 
     def _ensure_secret(self, secret: Secret) -> None:
         if secret.set_by_operator:
-            return
-        if secret.file:
+            if secret.name not in self._values:
+                raise FolderChangedError(self.path.parent)
+        elif secret.file:
             self._values[secret.name] = self._read_user_file(secret)
         elif len(self._values.get(secret.name, "")) != secret.length:
             self._values[secret.name] = _generate_password(secret.length)

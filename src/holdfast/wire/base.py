@@ -45,6 +45,7 @@ class Address:
     - ``ssh_name``: the SSH destination, if it differs from ``address``.
     - ``jump_host``: the SSH jump host through which the machine is reached, if any.
     - ``host_key``: the fingerprint that the host key must have, if the cluster file gives one.
+    - ``recorded_key``: the host key that is recorded beside the cluster file, if any.
     - ``in_lab``: whether this is a lab machine, to which ``~/.ssh/config`` does not apply.
     """
 
@@ -59,6 +60,7 @@ class Address:
     ssh_name: str = ""
     jump_host: str = ""
     host_key: str = ""
+    recorded_key: str = ""
     in_lab: bool = False
 
     @property

@@ -4,6 +4,9 @@ import json
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.locks import hold_lock
+
+_LOCK_TIMEOUT_S = 30.0
 
 
 class KnownKeys:
@@ -24,17 +27,19 @@ class KnownKeys:
 
     def store(self, address: str, key: str) -> None:
         """Store a machine's key, replacing any earlier one."""
-        self._write(self._read() | {address: key})
+        self._update(address, key)
 
     def forget(self, address: str) -> None:
         """Remove the stored key of an address, so that the next key seen there is accepted."""
-        keys = self._read()
-        if keys.pop(address, ""):
-            self._write(keys)
+        if self.get(address):
+            self._update(address, "")
 
-    def _write(self, keys: dict[str, str]) -> None:
+    def _update(self, address: str, key: str) -> None:
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        files.replace(self._path.resolve(), json.dumps(keys, indent=1, sort_keys=True) + "\n")
+        path = self._path.resolve()
+        with hold_lock(path.with_suffix(".lock"), _LOCK_TIMEOUT_S):
+            keys = {name: text for name, text in (self._read() | {address: key}).items() if text}
+            files.replace(path, json.dumps(keys, indent=1, sort_keys=True) + "\n")
 
     def _read(self) -> dict[str, str]:
         try:

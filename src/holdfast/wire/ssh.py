@@ -48,15 +48,19 @@ class _Client(asyncssh.SSHClient):
 def is_trusted(address: Address, key: HostKey) -> bool:
     """Return whether a host key is trusted, and store it if so.
 
-    If the cluster file gives a fingerprint, the key must match it. Otherwise the key must match the stored one, or be
-    the first key seen at that address.
+    If the cluster file gives a fingerprint, the key must match it. Otherwise the key must match the stored one or, in
+    a new folder, the recorded one. If there is neither, the first key seen at that address is trusted.
     """
     known_keys = KnownKeys(address.known_keys_file)
     if address.host_key and address.host_key != key.fingerprint:
         return False
     if address.host_key and known_keys.get(address.address) != key.line:
         known_keys.store(address.address, key.line)
-    return known_keys.accepts(address.address, key.line)
+    return _expected_key(address) in ("", key.line) and known_keys.accepts(address.address, key.line)
+
+
+def _expected_key(address: Address) -> str:
+    return KnownKeys(address.known_keys_file).get(address.address) or address.recorded_key
 
 
 def _to_host_key(key: asyncssh.SSHKey) -> HostKey:
@@ -286,9 +290,13 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
     except asyncssh.HostKeyNotVerifiable:
         expected = f"in hosts.{address.host}.host_key" if address.host_key else "seen before"
         pin_hint = "pin its new key, then " if address.host_key else ""
+        remedy = f"{pin_hint}holdfast host replace {address.host}"
+        if not address.host_key and not KnownKeys(address.known_keys_file).get(address.address):
+            expected = "recorded beside the cluster file"
+            remedy = "git pull, or give its new fingerprint to holdfast join --host-key"
         raise WireError(
             f"{address}: its SSH host key is not the one {expected}; "
-            f"if the machine was rebuilt or replaced on purpose: {pin_hint}holdfast host replace {address.host}"
+            f"if the machine was rebuilt or replaced on purpose: {remedy}"
         ) from None
     except asyncssh.PermissionDenied:
         hint = f"; {_OPERATOR_KEYS_HINT}" if address.allowed_keys else ""
@@ -308,7 +316,7 @@ def _host_key_algorithms(address: Address) -> str | tuple[()]:
     Ed25519 is preferred. However, an earlier version of Holdfast may have stored a key of another type. In that case
     the default order is used, so that the server presents the stored key again.
     """
-    key_type = KnownKeys(address.known_keys_file).get(address.address).partition(" ")[0]
+    key_type = _expected_key(address).partition(" ")[0]
     return _ED25519_FIRST if address.host_key or key_type in ("", "ssh-ed25519") else ()
 
 

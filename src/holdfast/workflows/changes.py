@@ -9,6 +9,7 @@ from holdfast.model.recipe import split_release_name
 from holdfast.model.spec import Source, Spec
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError, UnreachableError
+from holdfast.runner.host_keys import record_host_keys
 from holdfast.runner.operation import Operation, refuse_takeovers
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
@@ -51,7 +52,9 @@ def apply_plan(
             say("Write the recovery key on paper (holdfast secret recovery-key): another computer will need it")
     elif plan.unfinished:
         perform(cluster, Operation(command, (plan,)), yes=True)
-        say("the last command was interrupted; the servers' copy of the cluster's state has now been updated")
+        say("the servers' copy of the cluster's state has now been updated")
+    elif notice := record_host_keys(cluster.file, spec):
+        say(notice)
     # An apply also finishes a rollback that was interrupted.
     for layer in spec.sources:
         Releases.beside(cluster.file).end_rollback(layer)

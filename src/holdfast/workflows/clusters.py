@@ -24,6 +24,7 @@ from holdfast.model.spec import Host, Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
+from holdfast.runner.host_keys import read_recorded_keys
 from holdfast.runner.lab_state import HOST_KEYS, has_lab, refuse_lab_state, refuse_real_state
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers
 from holdfast.runner.transition import read_layout
@@ -233,6 +234,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
         ssh_name=server.ssh or server.public,
         jump_host=spec.ssh.jump,
         host_key=server.host_key,
+        recorded_key=read_recorded_keys(file).get(server.address, ""),
     )
 
 

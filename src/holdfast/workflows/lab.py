@@ -14,6 +14,7 @@ from holdfast.lab.topology import ENDPOINT
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
 from holdfast.runner import lab_state
+from holdfast.runner.folder import claim
 from holdfast.runner.vault import LAB_KEY_FILE, Vault, make_private_folder
 from holdfast.views.terminal import say
 from holdfast.wire.client import asyncssh
@@ -53,6 +54,7 @@ def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology |
     refuse_outside_services(file, design.spec)
     key_file = _key_file(file)
     if not key_file.exists():
+        claim(folder)
         make_private_folder(key_file.parent)
         key = asyncssh.generate_private_key("ssh-ed25519", comment="holdfast-lab")
         files.replace(key_file.resolve(), key.export_private_key("openssh"), 0o600)

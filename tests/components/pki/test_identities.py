@@ -9,7 +9,8 @@ import pytest
 from holdfast.design.design import Design
 from holdfast.model.parts import Certificate, File, values_in
 from holdfast.runner.errors import RunError
-from holdfast.runner.vault import Vault, VaultError
+from holdfast.runner.vault import Vault
+from holdfast.runner.vault_file import VaultError
 from tests.support.cluster_files import build_design
 from tests.support.fake_cluster import Lab
 from tests.support.layouts import files
