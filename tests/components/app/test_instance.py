@@ -3,14 +3,17 @@
 import json
 import time
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from holdfast.components.app.service import instance
 from holdfast.components.app.service.guard_base import GuardSettings, InstanceSettings
-from holdfast.components.app.service.instance import Handover, InstancePolicy
+from holdfast.components.app.service.instance import Handover, InstancePolicy, LockPolicy
 from holdfast.host import records
+from holdfast.host.dcs import DcsError
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 from holdfast.model.probes import Reading, State, reading_of
@@ -112,6 +115,33 @@ def test_the_successor_goes_first_but_cannot_block_the_others(
 def test_nobody_starts_at_once_after_the_dcs_has_lost_its_data(tmp_path: Path) -> None:
     assert not make_policy("a", Notes(), tmp_path).may_take()
     assert instance.SUCCESSOR_GRACE_S > instance.DEADLINE_S
+
+
+def test_a_worker_waits_for_a_whole_lease_if_the_dcs_has_lost_its_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(instance, "time", clock)
+    notes: Any = Notes()
+    policy = LockPolicy(notes)
+    assert not policy.may_take()
+    clock.monotonic = lambda: policy.lease_s - 0.1
+    assert not policy.may_take()
+    clock.monotonic = lambda: policy.lease_s
+    assert policy.may_take()
+    policy.prepare()
+    assert LockPolicy(notes).may_take(), "an ordinary failover does not wait"
+    notes.clear()
+    assert not policy.may_take()
+
+
+def test_the_time_without_a_dcs_does_not_count_as_waiting(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(instance, "time", clock)
+    policy = make_policy("a", Mock(read=Mock(side_effect=["", "", DcsError("no quorum"), "", ""])), tmp_path)
+    assert not policy.may_take()
+    with pytest.raises(DcsError):
+        policy.may_take()
+    clock.monotonic = lambda: 60.0
+    assert not policy.may_take()
 
 
 def test_a_late_renewal_does_not_open_the_fence_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

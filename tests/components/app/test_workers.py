@@ -150,7 +150,7 @@ def test_workers_start_only_under_a_fresh_lease(
     verbs, over = list[str](), threading.Event()
     monkeypatch.setattr(single, "systemctl", lambda verb, *_: verbs.append(verb))
     monkeypatch.setattr(single, "time", SimpleNamespace(monotonic=iter((0, answer_s)).__next__))
-    store: Any = SimpleNamespace(renew=lambda _: held, release=lambda _: None)
+    store: Any = SimpleNamespace(renew=lambda _: held, release=lambda _: None, write=lambda *_: None)
     over.set()
     single.hold_lease(store, GuardSettings("k", "a", "", [], "t", [], {}), LockPolicy(store), "7", over)
     assert ("start" in verbs) == starts

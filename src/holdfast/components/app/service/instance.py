@@ -20,7 +20,7 @@ from holdfast.host.waiting import FOREVER, wait_until
 
 # The fence closes `DEADLINE_S` after the last renewal was requested, which is a second before the lease can expire.
 INSTANCE_LEASE_S, DEADLINE_S = 8, 7
-# For this long, only a preferred host may take a free lock: see `InstancePolicy.may_take`.
+# For this long, only a preferred host may take a free lock: see `LockPolicy.may_take`. No lease may be longer.
 SUCCESSOR_GRACE_S = 10.0
 # A shared folder that does not answer within this time counts as unavailable.
 FOLDER_TIMEOUT_S = 2.0
@@ -52,13 +52,25 @@ class LockPolicy:
 
     def __init__(self, store: LockStore) -> None:
         self._store = store
+        # The monotonic time since which every look has found the lock free.
+        self._free_since = inf
 
     def may_take(self) -> bool:
-        """Return whether this host should try to take the lock now."""
-        return not self._store.read("host")
+        """Return whether the lock is free, and either this host is preferred or `SUCCESSOR_GRACE_S` have passed."""
+        # The wait begins again after a look that fails, because another host may take the lock meanwhile.
+        free_since, self._free_since = self._free_since, inf
+        if self._store.read("host"):
+            return False
+        # Every holder stores a handover. If there is none, the dcs may have lost its data, and with it the lock of a
+        # host whose programs run until their lease would have expired.
+        is_preferred = bool(self._store.read(HANDOVER_NOTE)) and self._is_preferred()
+        self._free_since = min(free_since, time.monotonic())
+        return is_preferred or time.monotonic() - self._free_since >= SUCCESSOR_GRACE_S
 
     def prepare(self) -> None:
-        """Update the dcs after the lock was taken, before the programs start."""
+        """Store an empty handover after the lock was taken. A former one would delay the next failover."""
+        self._free_since = inf
+        write_handover(self._store, Handover())
 
     def permit_start(self, renewed_at: float) -> None:
         """Let the programs start, under a lease whose renewal was requested at the monotonic time ``renewed_at``."""
@@ -73,6 +85,9 @@ class LockPolicy:
     def choose_successor(self) -> None:
         """Tell the other guards who should take the lock that this host is about to release."""
 
+    def _is_preferred(self) -> bool:
+        return True
+
 
 class InstancePolicy(LockPolicy):
     """The rules for an instance. Methods that change the fence raise HostError, which ends the guard."""
@@ -84,29 +99,13 @@ class InstancePolicy(LockPolicy):
         super().__init__(store)
         self._host, self._settings = host, settings
         self._previous_host, self._is_giving_up = "", False
-        # Monotonic times: since when the lock has been seen free, and when the fence closes.
-        self._free_since, self._deadline = inf, 0.0
-
-    def may_take(self) -> bool:
-        """Return whether the lock is free, and either this host is preferred or `SUCCESSOR_GRACE_S` have passed.
-
-        A host is preferred if the stored handover allows it and its shared folders work.
-        """
-        if self._store.read("host"):
-            self._free_since = inf
-            return False
-        self._free_since = min(self._free_since, time.monotonic())
-        if time.monotonic() - self._free_since >= SUCCESSOR_GRACE_S:
-            return True
-        # Every holder stores a handover. If there is none, the dcs may have lost its data while an instance runs.
-        if not self._store.read(HANDOVER_NOTE):
-            return False
-        return read_handover(self._store).prefers(self._host) and self._has_shared_folders()
+        # The monotonic time at which the fence closes.
+        self._deadline = 0.0
 
     def prepare(self) -> None:
-        """Clear the handover, which would otherwise delay the next failover."""
+        """Remember who handed the lock over, before the handover is cleared."""
         self._previous_host, self._is_giving_up = read_handover(self._store).previous_host, False
-        write_handover(self._store, Handover())
+        super().prepare()
 
     def permit_start(self, renewed_at: float) -> None:
         """Set the fence's first deadline, and allow the instance's unit to start."""
@@ -129,7 +128,6 @@ class InstancePolicy(LockPolicy):
         """Remove the fence, so that the host's other applications can use the shared folder again."""
         Path(self._settings.permit_file).unlink(missing_ok=True)
         commands.run(("nft", "delete", "table", "inet", self._settings.fence_table), FOREVER)
-        self._free_since = inf
 
     def choose_successor(self) -> None:
         """Name the previous host as successor if the instance fails here, or this host if the guard restarts."""
@@ -139,6 +137,9 @@ class InstancePolicy(LockPolicy):
         elif "restart" in systemctl("list-jobs", "--no-legend", self._settings.guard_unit).split():
             # Keep the instance here: a restart loads new settings, which the other hosts may not have yet.
             write_handover(self._store, Handover(self._host, self._host))
+
+    def _is_preferred(self) -> bool:
+        return read_handover(self._store).prefers(self._host) and self._has_shared_folders()
 
     def _has_shared_folders(self) -> bool:
         folders = self._settings.shared_folders
