@@ -107,6 +107,30 @@ def test_an_engines_own_words_are_those_that_say_why(lines: tuple[str, ...], wor
     assert failure_reason(said(*lines)) == words
 
 
+@pytest.mark.parametrize(
+    "cause",
+    [
+        "error while starting up: DATABASE_URL is not set",
+        "cannot bind port 8000, shutting down",
+        "the licence is invalid; see /srv/README for details",
+        "migration 7 failed, check the logs",
+        "received unexpected signal 11, exiting now",
+        "2 errors found in settings.yml: no such key",
+        "terminating connection to the broker: wrong password",
+        "cannot fetch the keys: SSLEOFError(8)",
+    ],
+)
+@pytest.mark.parametrize("prefix", ["", "FATAL: ", "2026-12-24 13:00:01 [error] "])
+def test_a_cause_is_kept_although_it_has_the_words_of_a_routine_message(prefix: str, cause: str) -> None:
+    routine = "[9] FATAL:  terminating connection due to administrator command"
+    assert failure_reason(said(prefix + cause, routine)).endswith(cause.removeprefix("error "))
+
+
+@pytest.mark.parametrize("cause", ["cannot open /etc/shop.conf: error 13", "SECRET is not set: fatal, exiting"])
+def test_a_cause_is_not_trimmed_as_a_prefix(cause: str) -> None:
+    assert failure_reason(said(cause)) == cause
+
+
 def test_words_of_another_time_explain_nothing() -> None:
     old = JournalLine(NOW_S - 3600, "engine", "FATAL: disk on fire")
     assert failure_reason([old, *said("I follow the leader")]) == ""

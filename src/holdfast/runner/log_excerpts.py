@@ -16,20 +16,23 @@ _SYSTEMD_ROUTINE = re.compile(
     r"Deactivated successfully|Start request repeated|Failed to read .* for control group .*, ignoring|"
     r"Killing process|State '.*' timed out|Unit process .* remains|Found left-over process"
 )
-# An engine logs these messages whenever it or one of its peers is stopped, so they explain no failure.
-_SHUTDOWN_NOISE = re.compile(
-    r"starting up|shutting down|terminating connection|administrator command|not yet accepting|"
-    r"check (the )?(server )?logs?|examine the log|see .* for details|received .*signal|exiting now|"
-    r"errors?(\(s\))? found in|has no server available|SSLEOFError",
-    re.IGNORECASE,
+# Engines log these messages whenever they or their peers stop, or after the line that has the cause. Each is one
+# engine's exact wording: a phrase such as "shutting down" or "see the log" also appears in lines that do explain.
+_ENGINE_ROUTINE = re.compile(
+    r"the database system is (starting up|shutting down|not yet accepting connections)|"
+    r"terminating .* due to (administrator command|unexpected postmaster exit|conflict with recovery|\S+ timeout)|"
+    r"Fatal error loading the DB, check server logs|"
+    r"config : (Error\(s\)|Fatal errors) found in configuration|backend '?\S+ has no server available!|"
+    r"^ssl\.SSLEOFError"
 )
 # conmon, which supervises a container, logs harmless warnings such as "Failed to add inotify watch".
 _CONMON_WARNING = re.compile(r"\bconmon \w+ <n?warn>")
 # The start of a line, up to and including its severity and process ID. Examples:
 # "2026-12-24 13:00:01.123 UTC [812] FATAL:  …", "[emerg] 812#0: …", "[ALERT]    (812) : …".
+# Two words in a row are part of the message, so "cannot open the file: error 13" has no such prefix.
 _SEVERITY_PREFIX = re.compile(
-    r"^.{0,80}?\b(fatal|panic|error|emerg|alert|crit|critical|err)\b[\]:]*\s*(\(\d+\)\s*:|\d+#\d+:)?\s*",
-    re.IGNORECASE,
+    r"^(?:(?![a-z] [a-z]).){0,80}?"
+    r"\b(?i:fatal|panic|error|emerg|alert|crit|critical|err)\b[\]:]*\s*(\(\d+\)\s*:|\d+#\d+:)?\s*"
 )
 _TIMESTAMP_PREFIX = re.compile(r"^[\d\-/]{8,10}[T ][\d:.,]+(Z|[+-]\d\d:?\d\d)?( [A-Z]{3,4})?( \[\d+\])?\s*")
 _KEY_VALUE = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
@@ -69,7 +72,7 @@ def _severity(line: JournalLine) -> int:
     """Return the severity of a line. A line that explains no failure is `_IRRELEVANT`."""
     if (
         (line.program == _SYSTEMD and _SYSTEMD_ROUTINE.search(line.text))
-        or _SHUTDOWN_NOISE.search(line.text)
+        or _ENGINE_ROUTINE.search(line.text)
         or STACK_FRAME.search(line.text)
         or _CONMON_WARNING.search(line.text)
     ):
