@@ -1,5 +1,6 @@
 """`init --compose`: what the services of a Compose file become, and what is reported instead."""
 
+import random
 import re
 import shutil
 from io import StringIO
@@ -133,6 +134,68 @@ def test_an_obstacle_is_an_exit_code_and_stays_in_the_file(desk: Desk) -> None:
 )
 def test_variables_are_interpolated(text: str, expanded: str) -> None:
     assert Variables({"A": "a", "EMPTY": ""}).interpolate(text, {}) == expanded
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "PROXY_PASS=http://backend:8080",
+        "NGINX_PROXY_PASS=backend:8080",
+        "FASTCGI_PASS=php",
+        "CACHE_BYPASS=cookie_session",
+        "COMPASS=north",
+        "THEME_BASALT=dark",
+        "TOKENIZER_MODEL=makers/small-model-v2",
+        "SECRETARY_ADDRESS=office@example.org",
+        "TOKEN_ISSUER=accounts.example.org",
+    ],
+)
+def test_a_name_that_only_resembles_a_secret_keeps_its_value(tmp_path: Path, setting: str) -> None:
+    name, value = setting.split("=")
+    web = translate_services(tmp_path, f"{WEB}environment: ['{setting}']}}").layers["web"]
+    assert (web["environment"], web.get("secrets", [])) == ({name: value}, [])
+    assert Variables({}).interpolate(f"${{{name}}}", {}) == ""
+
+
+@pytest.mark.parametrize("name", ["DBPASS", "DB_PASS", "PROXY_PASS", "BYPASS_TOKEN", "LOBBYPASSWORD", "AUTH_SALT"])
+def test_a_secret_is_hidden_under_any_of_its_names(name: str) -> None:
+    assert Variables({}).hide(name, "hunter:two") == f"«{name}»"
+
+
+def read_env_text(folder: Path, text: str) -> dict[str, str]:
+    (folder / ".env").write_text(text)
+    return Variables({"A": "a"}).read_env_file(folder / ".env")
+
+
+@pytest.mark.parametrize(
+    ("line", "value"),
+    [
+        (r'X="5\$each"', "5$each"),
+        (r'X="C:\\new\\$A"', r"C:\new\a"),
+        (r'X="1\t2\r\n\"\d\0101"', '1\t2\r\n"\\dA'),
+        (r"X='it\'s $A\n' # remark", r"it's $A\n"),
+        ("export X = 'one\nY=two'", "one\nY=two"),
+        ("X=#fff", "#fff"),
+        ("X: $A\\n#b # remark\r", "a\\n#b"),
+        ("X=", ""),
+    ],
+)
+def test_an_env_file_is_read_as_compose_reads_it(tmp_path: Path, line: str, value: str) -> None:
+    assert read_env_text(tmp_path, f"# it's a remark\n\n{line}\nUNSET\nA") == {"X": value, "A": "a"}
+
+
+def test_any_text_survives_its_escapes(tmp_path: Path) -> None:
+    chance = random.Random(1)
+    values = {f"X{number}": "".join(chance.choices("\\\"'$#{}= \nnA0", k=8)) for number in range(300)}
+    lines = (name + '="' + re.sub(r'([\\"$])', r"\\\1", value) + '"' for name, value in values.items())
+    assert read_env_text(tmp_path, "\n".join(lines)) == values
+
+
+@pytest.mark.parametrize("line", ['X="hunter', "X='hunter", "my hunter=1"])
+def test_a_broken_env_file_is_refused_with_its_line(tmp_path: Path, line: str) -> None:
+    with pytest.raises(KnownError, match=r"\.env:3: ") as refusal:
+        read_env_text(tmp_path, f"B=1\n\n{line}\nC=2\n")
+    assert "hunter" not in str(refusal.value)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,10 @@ _SECRET_NAME = re.compile(
     r"(?i)(.*(password|passwd|passphrase|secret|token|apikey)|(.*_)?(pass|salt|secret_key(_base)?)"
     r"|.*_(pwd|pw)|(?!.*(public|publishable|site|cache|sort|primary|partition|routing|prefix)).*_key)"
 )
+# Settings that are named after nginx's directives. PROXY_PASS may also be a proxy's password, so its value decides.
+_UPSTREAM_SETTING = re.compile(
+    r"(?i)(.*_)?((fastcgi|uwsgi|scgi|grpc)_pass=.*|proxy_pass=(\w+://[^@]*|unix:.*|[\w.-]+:\d+(/.*)?|[\d.]{7,15}))"
+)
 # Values that are not secrets: empty text, booleans, small numbers, paths and references to other variables.
 _HARMLESS_VALUE = re.compile(
     r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*@@\w+@@.*|.*\.(pem|key|json|txt)"
@@ -35,7 +39,13 @@ _SECRET_IN_TEXT = re.compile(
 
 def is_secret(variable: str, text: str) -> bool:
     """Return whether an environment variable appears to hold a secret, judging by its name and value."""
-    return bool(_SECRET_NAME.fullmatch(variable)) and not _HARMLESS_VALUE.fullmatch(text)
+    is_harmless = _HARMLESS_VALUE.fullmatch(text) or is_upstream(variable, text)
+    return bool(_SECRET_NAME.fullmatch(variable)) and not is_harmless
+
+
+def is_upstream(variable: str, text: str) -> bool:
+    """Return whether a variable such as PROXY_PASS holds the address that requests are passed to."""
+    return bool(_UPSTREAM_SETTING.fullmatch(f"{variable}={text}"))
 
 
 def has_secret(text: str) -> bool:

@@ -93,7 +93,7 @@ def read_services(files: Sequence[Path], variables: Variables, report: Report) -
     """Return the active services of Compose files. Later files override earlier ones. Raises KnownError."""
     folder = files[0].parent
     if (folder / ".env").is_file():
-        variables.values = variables.parse_env_file(cluster_text(folder / ".env")) | variables.values
+        variables.values = variables.read_env_file(folder / ".env") | variables.values
     try:
         document: Keys = {}
         for file in files:
@@ -208,7 +208,7 @@ def _read_environment(name: str, keys: Keys, folder: Path, variables: Variables,
         else:
             path, is_required = entry["path"], entry.get("required") != "false"
         if (folder / path).is_file():
-            environment |= variables.parse_env_file(cluster_text(folder / path))
+            environment |= variables.read_env_file(folder / path)
         else:
             report.add(
                 f"{name}.env_file", f"{path} does not exist: its variables are missing", is_obstacle=is_required

@@ -5,15 +5,18 @@ password into the cluster file.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 
-from holdfast.design.plain_secrets import is_secret
+from holdfast.design.load import cluster_text
+from holdfast.design.plain_secrets import is_secret, is_upstream
+from holdfast.model.errors import KnownError
 
 SECRET_MARK = re.compile(r"«(\w+)»")
 # The names of secrets that a third party issues. Holdfast cannot generate these.
 THIRD_PARTY_SECRET = re.compile(
     r"(?i)(?!SERVICE_).*(SMTP|MAIL|AWS|S3|AZURE|GOOGLE|GITHUB|SLACK|STRIPE|SENTRY|TWILIO|OPENAI|OAUTH|OIDC|LDAP"
-    r"|LICEN[CS]E|CLIENT_?SECRET|API_?(KEY|TOKEN)|ACCESS_?KEY|PRIVATE_?KEY).*"
+    r"|PROXY_PASS|LICEN[CS]E|CLIENT_?SECRET|API_?(KEY|TOKEN)|ACCESS_?KEY|PRIVATE_?KEY).*"
 )
 # The hosting platform Coolify passes public addresses and generated logins to its templates in these variables.
 COOLIFY_ADDRESS = re.compile(r"SERVICE_(?P<form>URL|FQDN)_(?P<name>[\w-]+?)(_(?P<port>\d+))?")
@@ -24,11 +27,27 @@ PENDING_DOMAIN = "pending.invalid"
 _NAME = r"[A-Za-z_]\w*"
 _BALANCED_TEXT = r"(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*"
 _EXPRESSION = re.compile(rf"\$\$|\$({_NAME})|\$\{{({_NAME})(?:(:?[-?+])({_BALANCED_TEXT}))?\}}")
-_ASSIGNMENT = re.compile(
-    r"""^[ \t]*(?:export +)?([\w.-]+)[ \t]*[=:][ \t]*(?:'([^']*)'|"((?:\\.|[^"\\])*)"|(.*))""", re.MULTILINE
+# An empty line, a comment, a name without a value, or an assignment, whose quoted value may span several lines.
+_STATEMENT = re.compile(
+    r"""\s*(?:#[^\n]*|\Z|(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t\r]*(?:\n|\Z|[=:][ \t]*+"""
+    r"""(?:'(?P<single>(?:\\.|[^'\\])*)'|"(?P<double>(?:\\.|[^"\\])*)"|(?!['"])(?P<unquoted>[^\n]*))))""",
+    re.DOTALL,
+)
+# The escapes in double quotes. A dollar sign is doubled, which protects it from the interpolation that follows.
+_ESCAPE = re.compile(r"""\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))""")
+_ESCAPED_TEXT = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+# Words that only happen to contain the name of a secret. They are not listed the other way round, because a password
+# in a name that nobody thought of, such as DBPASS, would be copied into the cluster file.
+_ORDINARY_WORD = re.compile(
+    r"(?i)(by|com|sur|tres|over|under|multi|(low|high|band|one|two|single|first|second|render)_?)pass(?!w|phrase)"
+    r"|basalt|secretar|tokeni[sz]|passwordless"
 )
 _SECRET_NAME = re.compile(r"(?i)key|.*(pass|salt|secret_?key|secrets|_keys|credentials|password_hash)")
-_LONG_SECRET = re.compile(r"(?i)\w*(password|secret|token)\w*=(?!.*://)\S{16,}")
+# A long value under a name that mentions a secret, unless the name ends in a word for an ordinary setting.
+_LONG_SECRET = re.compile(
+    r"(?i)(?!\w*_(algorithm|audience|backend|domain|engine|hasher|header|host|issuer|name|provider|template|type)=)"
+    r"\w*(password|secret|token)\w*=(?!.*://)\S{16,}"
+)
 _HARMLESS_VALUE = re.compile(r"(?i:|true|false|yes|no|on|off|none|null|\d{1,3})|\.?/[a-z0-9_./-]+|.*«.*")
 
 
@@ -42,9 +61,10 @@ class Variables:
 
     def hide(self, name: str, value: str) -> str:
         """Return a variable's value, or a mark if it is a secret. Equal secrets get the same mark."""
-        has_secret_name = is_secret(name, "any value") or _SECRET_NAME.fullmatch(name)
-        is_password = has_secret_name or _LONG_SECRET.match(f"{name}={value}")
-        if not is_password or _HARMLESS_VALUE.fullmatch(value):
+        words = _ORDINARY_WORD.sub("word", name)
+        has_secret_name = is_secret(words, "any value") or _SECRET_NAME.fullmatch(words)
+        is_password = has_secret_name or _LONG_SECRET.match(f"{words}={value}")
+        if not is_password or _HARMLESS_VALUE.fullmatch(value) or is_upstream(name, value):
             return value
         label = re.sub(r"\W", "_", name.upper())
         if f"«{label}»" in self._marks_by_secret.values():
@@ -98,13 +118,40 @@ class Variables:
 
         return _EXPRESSION.sub(expand, text)
 
-    def parse_env_file(self, text: str) -> dict[str, str]:
-        """Return the variables of an ``.env`` file. Text in single quotes is not interpolated."""
+    def read_env_file(self, file: Path) -> dict[str, str]:
+        """Return the variables of an ``.env`` file, as Compose reads them. Raises KnownError.
+
+        python-dotenv reads another dialect: it expands variables in single quotes, but no ``$NAME`` without braces,
+        and has no escape for the dollar sign.
+        """
         values: dict[str, str] = {}
-        for name, single_quoted, double_quoted, unquoted in _ASSIGNMENT.findall(text):
-            if double_quoted:
-                value = double_quoted.replace("\\n", "\n").replace('\\"', '"')
+        for statement in _read_statements(file):
+            name = statement["name"]
+            if statement["single"] is not None:
+                value = statement["single"].replace("\\'", "'")
+            elif statement["double"] is not None:
+                value = self.interpolate(_ESCAPE.sub(_unescape, statement["double"]), values)
+            elif statement["unquoted"] is not None:
+                value = self.interpolate(statement["unquoted"].partition(" #")[0].rstrip(), values)
+            elif name in self.values:
+                value = self.values[name]
             else:
-                value = re.sub(r"(^|\s)#.*", "", unquoted).strip()
-            values[name] = self.hide(name, single_quoted or self.interpolate(value, values))
+                continue
+            values[name] = self.hide(name, value)
         return values
+
+
+def _read_statements(file: Path) -> Iterator[re.Match[str]]:
+    """Yield the matches of `_STATEMENT` that name a variable. Raises KnownError, which quotes no text of the file."""
+    text, position = cluster_text(file), 0
+    while position < len(text):
+        if not (statement := _STATEMENT.match(text, position)):
+            line_number = text.removesuffix(text[position:].lstrip()).count("\n") + 1
+            raise KnownError(f"{file}:{line_number}: cannot read this line; write NAME=VALUE, and close any quotes")
+        position = statement.end()
+        if statement["name"]:
+            yield statement
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    return _ESCAPED_TEXT[escape[1]] if escape[1] else chr(int(escape[2], 8))
