@@ -122,6 +122,33 @@ def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
     assert (plan.environment["PGPORT"], plan.obstacles, plan.new_files) == ("@@DB_PORT@@", [], {})
 
 
+@pytest.mark.parametrize(
+    ("instructions", "volumes"),
+    [
+        ("FROM a\nENV HOME=/srv/app\nVOLUME ${HOME}/data $HOME/logs/", ["/srv/app/data", "/srv/app/logs"]),
+        ('FROM a\nENV A /srv\nENV B="$A/b" C=c\nVOLUME ["$B/${C}", "${D:-/d}"]\nENV C=late', ["/srv/b/c", "/d"]),
+        ("ARG ROOT=/opt\nFROM a\nARG ROOT\nvolume $ROOT/data", ["/opt/data"]),
+        ("FROM a AS base\nENV A=/a\nVOLUME /one\nFROM b\nENV A=/b\nFROM base\nVOLUME $A/two", ["/one", "/a/two"]),
+    ],
+)
+def test_the_variables_in_a_volume_are_expanded(tmp_path: Path, instructions: str, volumes: list[str]) -> None:
+    plan = make_plan(tmp_path, {"Dockerfile": instructions})
+    assert (list(plan.app["volumes"]), plan.obstacles) == (volumes, [])
+
+
+def test_a_variable_of_the_base_image_is_not_guessed(tmp_path: Path) -> None:
+    health = "HEALTHCHECK CMD curl http://localhost/api/$VERSION/up"
+    plan = make_plan(tmp_path, {"Dockerfile": f"FROM a\nENV HOME=/a\nFROM b\nVOLUME $HOME/data\n{health}"})
+    assert ("volumes" in plan.app, plan.app["health"]) == (False, "/")
+    assert "`VOLUME $HOME/data`" in plan.obstacles[0]
+
+
+def test_the_variables_in_the_port_and_the_health_path_are_expanded(tmp_path: Path) -> None:
+    health = "HEALTHCHECK CMD curl http://localhost:$PORT${BASE}/up"
+    plan = make_plan(tmp_path, {"Dockerfile": f"FROM a\nARG P=81\nENV PORT=$P BASE=/api\nEXPOSE $PORT/tcp\n{health}"})
+    assert (plan.app["port"], plan.app["health"]) == (81, "/api/up")
+
+
 def test_node_gets_the_port_of_its_dockerfile_and_builds_its_frontend(tmp_path: Path) -> None:
     files = {"app.js": "app.listen(config.port)", "Dockerfile": "FROM node\nEXPOSE 3000"}
     app = make_plan(tmp_path, NODE | files | {"client/package.json": '{"scripts": {"build": "vite build"}}'}).app
