@@ -3,6 +3,8 @@
 import json
 import os
 import socket
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -24,7 +26,7 @@ from holdfast.host import peers
 from holdfast.model.parts import File
 from holdfast.model.storage import offsite_folder_of, repositories
 from holdfast.runner.errors import RunError
-from holdfast.runner.survivor import make_departure_phase, refuse_missing_copies
+from holdfast.runner.survivor import OPEN_PORTS_SCRIPT, make_departure_phase, refuse_missing_copies
 from holdfast.runner.transition import refuse_layout, write_layout
 from holdfast.runner.vault import Vault
 from tests.support.cluster_files import build_design
@@ -165,3 +167,23 @@ def test_a_cache_that_is_split_by_application_moves_to_the_survivor() -> None:
     text = PLAIN.replace("database: {}", "store: {kind: app, source: app, command: run}, cache: {hosts: [a, b, c]}")
     rewritten = rewrite_for_survivor(text, build_design(text).spec, "a", 2)
     assert build_design(rewritten).spec.layers["cache.store"].hosts == ("a",)
+
+
+def check_ports(*ports: int, prelude: str = "") -> subprocess.CompletedProcess[str]:
+    argv = (sys.executable, "-I", "-c", prelude + OPEN_PORTS_SCRIPT, "127.0.0.1", *map(str, ports))
+    return subprocess.run(argv, capture_output=True, text=True, check=False)
+
+
+def test_the_port_check_prints_the_ports_that_accept() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        open_port = listening.getsockname()[1]
+        result = check_ports(closed.getsockname()[1], open_port)
+    assert (result.returncode, result.stdout) == (0, f"{open_port}\n")
+
+
+@pytest.mark.parametrize(("error", "exit_code"), [("EHOSTUNREACH", 0), ("EMFILE", 1), ("EPERM", 1)])
+def test_a_port_check_that_could_not_try_fails(error: str, exit_code: int) -> None:
+    prelude = f"import errno, socket\ndef fail(*_, **__): raise OSError(errno.{error}, '')\n"
+    result = check_ports(1, prelude=f"{prelude}socket.create_connection = fail\n")
+    assert (result.returncode, result.stdout.strip()) == (exit_code, "")

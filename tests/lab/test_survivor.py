@@ -119,6 +119,13 @@ def assert_harmless(cluster: LabCluster, hosts: Sequence[str]) -> None:
 def test_it_refuses_while_the_others_answer(shop: LabCluster) -> None:
     before = shop.file.read_text()
     assert "still answering: b, c" in shop.holdfast("restore", "--survivor", "a", "-y", expect=1).stderr
+    # Without SSH, only the ports of its engines show that b is alive.
+    no_ssh = "table inet no_ssh { chain input { type filter hook input priority -20; tcp dport 22 reject; }; }"
+    shop.inside("b", "nft", no_ssh)
+    try:
+        assert "still answering: b, c" in shop.holdfast("restore", "--survivor", "a", "-y", expect=1).stderr
+    finally:
+        shop.inside("b", "nft", "delete table inet no_ssh")
     assert shop.file.read_text() == before
 
 

@@ -35,10 +35,30 @@ from holdfast.runner.transition import write_layout
 from holdfast.wire.base import WireError
 
 ASSESS_TIMEOUT_S = 3600.0
-# This script takes an address and ports as its arguments, and prints the ports that accept a connection.
-OPEN_PORTS_SCRIPT = (
-    'for port; do socat -u /dev/null "TCP:$0:$port,connect-timeout=5" 2>/dev/null && echo "$port" & done; wait'
-)
+# This script takes an address and ports as its arguments, and prints the ports that accept a connection. It fails
+# unless every other port was really tried: an error of the survivor itself must not count as silence.
+OPEN_PORTS_SCRIPT = """
+import errno, socket, sys
+from concurrent.futures import ThreadPoolExecutor
+
+address, *ports = sys.argv[1:]
+# This sends nothing, but fails if there is no route to the address.
+socket.socket(type=socket.SOCK_DGRAM).connect((address, 1))
+
+def is_open(port):
+    try:
+        socket.create_connection((address, int(port)), timeout=5).close()
+    except (TimeoutError, ConnectionRefusedError):
+        return False
+    except OSError as error:
+        if error.errno not in (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH):
+            raise
+        return False
+    return True
+
+with ThreadPoolExecutor(len(ports) + 1) as pool:
+    print(*(port for port, accepts in zip(ports, pool.map(is_open, ports)) if accepts))
+"""
 
 
 def format_command(survivor: str) -> str:
@@ -113,22 +133,32 @@ async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) ->
 
 
 async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host) -> bool:
-    """Return whether a host accepts the operator's connection, or one of its engines answers the survivor."""
+    """Return whether a host accepts the operator's connection, or one of its engines answers the survivor.
+
+    Raises RunError if either check cannot be made.
+    """
     peers = (
         peer for member in phase.before.members_on(host.name) for peer in phase.before.declarations[member].peers
     )
     ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
     (survivor_wire,) = ctx.fleet.wires.values()
     output = await survivor_wire.run(
-        ("sh", "-c", OPEN_PORTS_SCRIPT, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S
+        ("python3", "-I", "-c", OPEN_PORTS_SCRIPT, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S
     )
     if output.exit_code:
-        raise RunError(f"cannot tell whether {host.name} answers: {output.stderr.strip()}")
+        raise _unknown_state_error(host, output.stderr.strip().rpartition("\n")[2])
     with suppress(WireError):
         direct_wire = await cluster.connect_any_host(host)
         await direct_wire.close()
         return True
-    return bool(output.stdout)
+    return bool(output.stdout.strip())
+
+
+def _unknown_state_error(host: Host, reason: str) -> RunError:
+    return RunError(
+        f"cannot tell whether {host.name} is alive: {reason}; nothing was changed. Remove that cause, or switch "
+        f"{host.name} off, and run the command again"
+    )
 
 
 async def _update_programs(ctx: RunContext, survivor: str) -> None:
