@@ -3,13 +3,13 @@
 import base64
 import socket
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import ANY, Mock
 
 import pytest
 
 from holdfast.components.firewall.build import render_incoming_table, render_outgoing_table
 from holdfast.components.keepalived.build import PEER_PORT
-from holdfast.components.keepalived.service.peers import PeerSockets
+from holdfast.components.keepalived.service.peers import Peers, PeerSockets
 from holdfast.design.design import make_design
 from holdfast.lab import provider_rules, topology
 from holdfast.lab.plan import Topology
@@ -65,12 +65,18 @@ def test_the_tunnel_s_own_packets_pass_the_rules_for_applications() -> None:
     assert "51820" not in table
 
 
-def test_an_advert_that_is_too_short_ends_no_watch() -> None:
-    adverts = Mock(socket.socket)
-    adverts.recvfrom.side_effect = [(b"\x45" + bytes(20), ("10.0.0.3", 0)), BlockingIOError]
-    lines = Mock(adverts=adverts, pings=None, router=7, names={"10.0.0.3": "b"})
-    PeerSockets.read_pending(lines)
-    lines.peers.hear.assert_not_called()
+@pytest.mark.parametrize(
+    ("advert", "sender"),
+    [(b"\x31", "10.0.0.3"), (b"\x31\x08\x64", "10.0.0.3"), (b"\x31\x07\x64", "10.0.0.9")],
+    ids=["too short", "another router", "a stranger"],
+)
+def test_a_foreign_advert_is_ignored_and_ends_no_watch(advert: bytes, sender: str) -> None:
+    ip_header, adverts, peers = b"\x45" + bytes(19), Mock(socket.socket), Mock(Peers)
+    own_packet = (ip_header + b"\x31\x07\x5a", ("10.0.0.3", 0))
+    adverts.recvfrom.side_effect = [(ip_header + advert, (sender, 0)), own_packet, BlockingIOError]
+    sockets = Mock(adverts=adverts, pings=None, peers=peers, router_id=7, peer_by_address={"10.0.0.3": "b"})
+    PeerSockets.read_pending(sockets)
+    peers.record_advert.assert_called_once_with("b", 0x5A, ANY)
 
 
 @pytest.mark.slow
