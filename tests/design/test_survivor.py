@@ -1,5 +1,6 @@
 """Continuing from one server: the rewritten file, the refusals, the comparisons and the lock-out tokens."""
 
+import asyncio
 import json
 import os
 import socket
@@ -10,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -24,11 +26,18 @@ from holdfast.design.load import load
 from holdfast.design.survivor_file import rewrite_for_survivor
 from holdfast.host import peers
 from holdfast.model.parts import File
+from holdfast.model.probes import Output
 from holdfast.model.storage import offsite_folder_of, repositories
 from holdfast.runner.errors import RunError
-from holdfast.runner.survivor import OPEN_PORTS_SCRIPT, make_departure_phase, refuse_missing_copies
+from holdfast.runner.survivor import (
+    OPEN_PORTS_SCRIPT,
+    _refuse_live_hosts,
+    make_departure_phase,
+    refuse_missing_copies,
+)
 from holdfast.runner.transition import refuse_layout, write_layout
 from holdfast.runner.vault import Vault
+from holdfast.wire.base import LoginError, WireError
 from tests.support.cluster_files import build_design
 
 PLAIN = "name: shop\nhosts: {a: 10.0.0.11, b: 10.0.0.12, c: 10.0.0.13}\nlayers: {database: {}}\n"
@@ -187,3 +196,21 @@ def test_a_port_check_that_could_not_try_fails(error: str, exit_code: int) -> No
     prelude = f"import errno, socket\ndef fail(*_, **__): raise OSError(errno.{error}, '')\n"
     result = check_ports(1, prelude=f"{prelude}socket.create_connection = fail\n")
     assert (result.returncode, result.stdout.strip()) == (exit_code, "")
+
+
+def look_for_live_hosts(port_check: Output, ssh_error: WireError) -> None:
+    alone = build_design(PLAIN.replace(", b: 10.0.0.12, c: 10.0.0.13", ""))
+    phase = make_departure_phase(layout_of(build_design(PLAIN)), alone)
+    ctx = Mock(fleet=Mock(wires={"a": Mock(run=AsyncMock(return_value=port_check))}))
+    asyncio.run(_refuse_live_hosts(Mock(connect_any_host=AsyncMock(side_effect=ssh_error)), ctx, phase))
+
+
+def test_only_a_host_that_is_silent_in_both_checks_is_given_up() -> None:
+    no_ports, silence = Output(0, "\n"), WireError("no answer")
+    look_for_live_hosts(no_ports, silence)
+    with pytest.raises(RunError, match="still answering: b, c"):
+        look_for_live_hosts(Output(0, "2380\n"), silence)
+    with pytest.raises(RunError, match="cannot tell whether b is alive: python3: not found"):
+        look_for_live_hosts(Output(127, stderr="python3: not found"), silence)
+    with pytest.raises(RunError, match="cannot tell whether b is alive: SSH refuses the key"):
+        look_for_live_hosts(no_ports, LoginError("SSH refuses the key"))

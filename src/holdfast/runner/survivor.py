@@ -11,7 +11,6 @@ An ordinary apply then starts a cluster of one server. From `give_up_lost_hosts`
 
 import asyncio
 import time
-from contextlib import suppress
 from dataclasses import replace
 
 from holdfast.design.design import Design
@@ -32,7 +31,7 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.runs import record_run
 from holdfast.runner.transition import write_layout
-from holdfast.wire.base import WireError
+from holdfast.wire.base import LoginError, WireError
 
 ASSESS_TIMEOUT_S = 3600.0
 # This script takes an address and ports as its arguments, and prints the ports that accept a connection. It fails
@@ -147,11 +146,16 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
     )
     if output.exit_code:
         raise _unknown_state_error(host, output.stderr.strip().rpartition("\n")[2])
-    with suppress(WireError):
-        direct_wire = await cluster.connect_any_host(host)
-        await direct_wire.close()
+    if output.stdout.strip():
         return True
-    return bool(output.stdout.strip())
+    try:
+        direct_wire = await cluster.connect_any_host(host)
+    except LoginError as error:
+        raise _unknown_state_error(host, str(error)) from error
+    except WireError:
+        return False
+    await direct_wire.close()
+    return True
 
 
 def _unknown_state_error(host: Host, reason: str) -> RunError:

@@ -15,6 +15,10 @@ class WireError(KnownError):
     exit = Exit.DEGRADED
 
 
+class LoginError(WireError):
+    """The operator's key or SSH settings prevent a connection, so the machine may well be running."""
+
+
 class NotSentError(Exception):
     """The request certainly did not reach the server, because no connection was established."""
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holdfast.model.probes import Output
-from holdfast.wire.base import Address, WireError
+from holdfast.wire.base import Address, LoginError, WireError
 from holdfast.wire.client import asyncssh
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.route import ProxyError, Route, dial, find_identity_files, find_route
@@ -241,7 +241,7 @@ async def _refuse_other_port(address: Address, connection: asyncssh.SSHClientCon
     # The variable's last field is the server's port.
     port = _decode(result.stdout).strip().rpartition(" ")[2]
     if port != str(address.port):
-        raise WireError(
+        raise LoginError(
             f"{address}: with your ~/.ssh/config, connections reach sshd on port {port or 'unknown'}, but the "
             f"firewall opens only port {address.port}: set `ssh.port` in the cluster file to sshd's port"
         )
@@ -279,7 +279,7 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
     try:
         route = find_route(address)
     except (ValueError, OSError) as error:
-        raise WireError(f"{address}: ~/.ssh/config cannot be read: {error}") from error
+        raise LoginError(f"{address}: ~/.ssh/config cannot be read: {error}") from error
     try:
         yield route
     except TimeoutError:
@@ -300,14 +300,15 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         ) from None
     except asyncssh.PermissionDenied:
         hint = f"; {_OPERATOR_KEYS_HINT}" if address.allowed_keys else ""
-        raise WireError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
+        raise LoginError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
     except asyncssh.KeyImportError as error:
-        raise WireError(
+        raise LoginError(
             f"{address}: {address.key_file or 'an IdentityFile'} is not a usable private key: {error}"
         ) from error
     except (asyncssh.Error, OSError) as error:
-        file_prefix = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
-        raise WireError(f"{address}: {file_prefix}{_describe_error(error)}") from error
+        if isinstance(error, OSError) and error.filename:
+            raise LoginError(f"{address}: {error.filename}: {_describe_error(error)}") from error
+        raise WireError(f"{address}: {_describe_error(error)}") from error
 
 
 def _host_key_algorithms(address: Address) -> str | tuple[()]:
