@@ -10,4 +10,4 @@ layers:
         packages: [uvicorn, python3-starlette, python3-psycopg, python3-psycopg-c, python3-redis, python3-jinja2]}
   database: {}
   cache: {}
-promises: {rto: 30s, durability: availability}
+promises: {rto: 30s}

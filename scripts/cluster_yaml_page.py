@@ -50,7 +50,7 @@ def _document(found: Mapping[str, Any]) -> Iterator[str]:
 def _layers(found: Mapping[str, Any]) -> Iterator[str]:
     yield _EVERY_LAYER
     for layer, node in found["properties"]["layers"]["properties"].items():
-        for form in node.get("anyOf", [node]):
+        for form in (form for form in node.get("anyOf", [node]) if "properties" in form):
             engine = form["properties"]["engine"]["const"]
             own = {key: each for key, each in form["properties"].items() if key not in ("kind", "engine", "hosts")}
             default = "" if "engine" in form.get("required", ()) else " (default)"

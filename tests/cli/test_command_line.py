@@ -147,7 +147,7 @@ def test_signs_that_a_terminal_does_not_know_are_replaced(desk: Desk) -> None:
     environment = os.environ | {"PYTHONIOENCODING": "latin-1"}
     done = subprocess.run([*CLI, "check"], capture_output=True, env=environment, check=False, timeout=200)
     assert (done.returncode, b"Traceback" in done.stderr) == (0, False)
-    assert "? add `backup: {}`" in done.stdout.decode("latin-1")
+    assert "? add off-site" in done.stdout.decode("latin-1")
 
 
 def test_data_lose_no_sign(monkeypatch: pytest.MonkeyPatch) -> None:

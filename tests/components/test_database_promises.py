@@ -60,7 +60,8 @@ def test_copies_that_one_failure_takes_are_a_weakness(engine: str) -> None:
 
 @pytest.mark.parametrize("durability", [Durability.PERFORMANCE, Durability.PROTECTION])
 def test_a_durability_changes_the_servers_or_is_said_to_have_no_effect(engine: str, durability: Durability) -> None:
-    usual, other = parsed(engine), parsed(engine, more=f"promises: {{durability: {durability}}}")
+    usual = parsed(engine, more="promises: {durability: availability}")
+    other = parsed(engine, more=f"promises: {{durability: {durability}}}")
     one = make_design(usual).members_of(engine)[0]
     ignored = make_design(usual).parts[one] == make_design(other).parts[one]
     assert ignored == (Feature.DURABILITY_MODES in guarantees_of(engine).missing_features)

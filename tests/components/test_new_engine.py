@@ -64,7 +64,7 @@ def status() -> Status:
 
 def test_it_is_placed_and_nothing_comes_along_that_only_others_need() -> None:
     assert DESIGN.members_of("quill") == tuple(Member("quill", host) for host in HOSTS)
-    assert not DESIGN.members_of("etcd")
+    assert not DESIGN.members_of("watcher")
     assert not any(DESIGN.parts[member] for member in DESIGN.members_of("pgbackrest"))
 
 
@@ -117,6 +117,7 @@ def test_beside_the_default_engine_each_has_backups_of_its_own_kind() -> None:
     text = TEXT.replace(
         "{engine: quill}", "{hosts: [a, b]}\n  news: {kind: database, engine: quill, hosts: [c]}"
     ).replace("m shop}", "m shop, database: news}")
+    text += "promises: {durability: availability}\n"
     made = make_design(build_spec(text, KNOWN), KNOWN)
     kept = {
         (each.client.component, each.server.name)

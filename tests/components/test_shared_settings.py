@@ -118,6 +118,14 @@ def test_a_member_that_is_only_just_starting_is_waited_for(settings: dict[str, A
     assert api.wanted() == "pg_stat_statements"
 
 
+def test_commits_do_not_wait_for_a_replica_that_is_still_being_cloned(settings):
+    api = Patroni(config(GOOD), GOOD)
+    assert not settings["can_require_replica"](api)
+    api.own = lambda: {"role": "replica", "state": "streaming"}
+    assert settings["can_require_replica"](api)
+    assert settings["can_require_replica"](Patroni(config(BAD, synchronous_mode_strict=True), BAD))
+
+
 def test_postgresqls_own_words_are_told_once(settings: dict[str, Any]) -> None:
     log = "[9] FATAL:  terminating connection due to administrator command\n[9] FATAL:  the database system is down\n"
     log += '[12] FATAL:  could not access file "x": No such file\n[13] LOG:  down\n' * 2 + "[14] HINT:  Use less.\n"

@@ -56,7 +56,7 @@ def test_the_promise_for_sites_needs_sites() -> None:
 @pytest.mark.slow
 def test_check_names_what_each_site_lacks() -> None:
     said = "\n".join(f"{each.location}: {each.message}" for each in site_findings(design()))
-    assert "site south: south has no backups" in said
+    assert "has no backups" not in said
     assert "site south: one server" in said
     assert "site north: one server" not in said
     assert "5432/tcp" in said

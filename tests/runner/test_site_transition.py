@@ -38,7 +38,7 @@ SECOND = "site_number: 2"
 
 
 @cache
-def design(hosts: str, top: str = SITES, layers: str = "") -> Design:
+def design(hosts: str, top: str = SITES, layers: str = "backup: false") -> Design:
     """Each letter is a host; from u on, at south."""
     named = {each: {"address": f"10.{91 + (each >= 'u')}.0.{ord(each)}"} for each in hosts}
     for name, entry in named.items() if "sites" in top else ():

@@ -137,7 +137,9 @@ class Machine:
         return sha256(self.files[path].encode()).hexdigest() if path in self.files else ""
 
     def _act(self, request: Data) -> list[Data]:
-        self.ledger |= {key: request[key] for key in ("vault", "design", "version") if key in request}
+        self.ledger |= {
+            key: request[key] for key in ("vault", "design", "design_version", "version") if key in request
+        }
         for path in request["remove"]:
             self.files.pop(path, None)
             self.ledger["files"].pop(path)

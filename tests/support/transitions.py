@@ -14,8 +14,10 @@ DATABASE = "database: {}"
 def design(hosts: str, layers: str = DATABASE) -> Design:
     """Each letter is a host, at an address of its own; a capital is the same machine by another name."""
     named = (f"{each if each.islower() else f'new-{each.lower()}'}: 10.0.0.{ord(each.lower())}" for each in hosts)
+    if "backup" not in layers:
+        layers += ", backup: false"
     text = f"name: x\nhosts: {{{', '.join(named)}}}\nlayers: {{{layers}}}\n"
-    return build_design(text)
+    return build_design(text + "promises: {durability: availability}\n")
 
 
 def way(old: str, new: str, dead: str = "", layers: str = DATABASE) -> tuple[Phase, ...]:

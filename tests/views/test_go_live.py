@@ -158,7 +158,7 @@ def test_old_runs_do_not_count() -> None:
 
 
 def test_what_the_file_lacks_is_open() -> None:
-    bare = design("name: shop\nhosts: {a: 10.5.0.1}\nlayers: {database: {}}\n")
+    bare = design("name: shop\nhosts: {a: 10.5.0.1}\nlayers: {database: {}, backup: false}\npatch: {every: never}\n")
     found = left(with_subject(design=bare, findings=(Finding("one server", "", ""),))).split(", ")
     lacking = ("design", "patching", "operators", "heartbeat", "backup", "restore", "ransomware", "alerts")
     assert {"mail manual", *(f"{each} open" for each in lacking)} <= set(found)

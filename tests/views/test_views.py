@@ -36,6 +36,8 @@ def test_status_of_a_healthy_cluster_fits_one_screen_without_a_word_too_many() -
         "  lock   ●         ●          ●\n"
         "  store  ● leader  ● replica  ● replica\n"
         "  web    ●         ●          ●\n"
+        "\n"
+        "  nobody is told of a failure: add a receiver under `layers.metrics.alerts`\n"
     )
 
 
@@ -73,7 +75,7 @@ def test_a_warning_is_told_once_and_makes_nobody_ill() -> None:
     }
     page = shown(StatusView(status_of(design, old)))
     assert page.startswith("● HEALTHY")
-    assert page.endswith("\n\n  ! web@a, web@b, web@c: your certificate ends in 12 days\n")
+    assert page.count("\n\n  ! web@a, web@b, web@c: your certificate ends in 12 days\n") == 1
 
 
 def test_status_of_thirty_hosts_is_one_line_for_each_component() -> None:
@@ -81,7 +83,7 @@ def test_status_of_thirty_hosts_is_one_line_for_each_component() -> None:
     page = shown(StatusView(status_of(design, host_down(design, "d"))))
     assert "  store  ● 29  ✖ 1  leader a, 28 replicas\n" in page
     assert "\n1 problem\n" in page
-    assert len(page.splitlines()) < 14
+    assert len(page.splitlines()) < 16
 
 
 def test_a_missing_holder_of_the_floating_address_is_said() -> None:

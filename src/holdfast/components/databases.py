@@ -25,7 +25,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
         )
         if not spec.of_kind("backup"):
             message = "the database has no backup: data deleted by mistake cannot be recovered"
-            findings += (Finding(message, f"layers.{layer.name}", "add `backup: {}` under `layers`"),)
+            findings += (Finding(message, f"layers.{layer.name}", "remove `backup: false`"),)
         prefix = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(finding, message=prefix + finding.message) for finding in findings)
 
@@ -105,9 +105,10 @@ def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> It
         zone = zones.pop()
         yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
     explanation = engine_guarantees.missing_features.get(Feature.DURABILITY_MODES)
-    if explanation is not None and spec.promises.durability is not Durability.AVAILABILITY:
+    is_chosen = "promises.durability" not in spec.implied
+    if explanation is not None and is_chosen and spec.promises.durability is not Durability.AVAILABILITY:
         message = f"`durability: {spec.promises.durability}` has no effect. {explanation}"
-        yield Finding(message.removesuffix("."), "promises", "choose `durability: availability`, or another engine")
+        yield Finding(message.removesuffix("."), "promises", "remove it, or choose another engine")
 
 
 def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:

@@ -3,15 +3,19 @@
 A member is one component on one host, and a reading is the result of a member's health check.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
+from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import BEHIND_PREFIX, NOT_READY_FACT, SITE_FACT, TERM_FACT, WRITING_FACT, Term
+from holdfast.model.spec import Spec
+from holdfast.model.storage import offsite_folder_of
 from holdfast.model.traffic import Traffic
+from holdfast.model.updates import NEXT_PATCH_FACT
 from holdfast.model.warnings import DATA_AT_RISK_CODES, Code, by_code
 
 HEALTHY = "healthy"
@@ -37,6 +41,7 @@ class Status:
     - ``violations``: a sentence for each broken safety rule, such as two sites that both take writes. Any violation
       makes the cluster unsafe.
     - ``traffic``: the requests of each application, if they were counted; see `with_traffic`.
+    - ``reminders``: the safeguards that the cluster lacks, and that only its owner can provide.
     """
 
     cluster: str
@@ -50,6 +55,12 @@ class Status:
     term: Term | None = None
     behind_s: Mapping[str, float] = field(default_factory=dict)
     traffic: tuple[Traffic, ...] = ()
+    reminders: tuple[str, ...] = ()
+
+    @property
+    def next_patch_run(self) -> str:
+        """The time of the next scheduled patch run, as the hosts report it; "" if none reports one."""
+        return next(filter(None, (reading.facts.get(NEXT_PATCH_FACT, "") for _, reading in self.members)), "")
 
     def is_good_enough_after(self, waited_s: float) -> bool:
         """Return whether a caller that has waited ``waited_s`` for a healthy cluster may stop waiting.
@@ -120,7 +131,15 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
         vip_holder=next((member.host for member, reading in all_readings.items() if reading.role == "holder"), ""),
         members=tuple(all_readings.items()),
         violations=violations,
+        reminders=tuple(_list_reminders(design.spec)),
     )
+
+
+def _list_reminders(spec: Spec) -> Iterator[str]:
+    if spec.of_kind("backup") and not offsite_folder_of(spec):
+        yield "all backups are on the cluster's own servers: add off-site storage under `layers.backup.to`"
+    if not any(MonitoringOptions.of(layer).has_alert_receiver for layer in spec.layers.values()):
+        yield "nobody is told of a failure: add a receiver under `layers.metrics.alerts`"
 
 
 def with_traffic(status: Status, traffic: tuple[Traffic, ...]) -> Status:

@@ -25,6 +25,7 @@ from holdfast.model.debian import Debian
 from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.parts import (
     GENERATION,
     LAB_KEY,
@@ -338,6 +339,17 @@ def find_engine_problems(spec: Spec) -> tuple[Problem, ...]:
         for instance in bind.place_components(site, registry()).values()
         for problem in instance.component.rules.check(site, instance.layer)
     )
+
+
+def find_new_defaults(design: Design) -> tuple[NewDefault, ...]:
+    """Return the defaults of version 2.0 that apply to a design, each once."""
+    new_defaults = (
+        new_default
+        for site in design.spec.by_site
+        for instance in bind.place_components(site, design.registry).values()
+        for new_default in instance.component.rules.new_defaults(site, instance.layer)
+    )
+    return tuple(dict.fromkeys(new_defaults))
 
 
 def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:

@@ -247,11 +247,12 @@ class PromisesEntry(Section):
         "and unbounded with `durability: performance`.",
     )
     durability: DurabilityName = Field(
-        default=Durability.AVAILABILITY,
-        json_schema_extra={"default": "availability"},
-        description="What a commit waits for. `performance`: the leader's disk only, so a failover may lose the last "
-        "commits. `availability`: one replica too, as long as there is one. `protection`: one replica always; "
-        "without one, writes stop. `check` warns if an engine ignores this setting.",
+        default=Durability.PROTECTION,
+        json_schema_extra={"default": "protection"},
+        description="What a commit waits for. `protection`: a replica, always; without one, writes stop. "
+        "`availability`: a replica, as long as there is one. `performance`: the leader's disk only, so a failover "
+        "may lose the last commits. If this key is not set, a database on one host waits for no replica, and one "
+        "without a spare replica is refused. `check` warns if an engine ignores this setting.",
     )
     site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="Targets for the loss of a site.")
 
@@ -300,17 +301,19 @@ class DrillsEntry(Section):
 
 
 _DAY = "(Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
-_WEEKLY = matching(f"(({_DAY}(,{_DAY})* )?([01][0-9]|2[0-3]):[0-5][0-9])?", "a time such as Sun 03:00 or 03:00")
+NEVER = "never"
+_WEEKLY = matching(
+    f"(({_DAY}(,{_DAY})* )?([01][0-9]|2[0-3]):[0-5][0-9]|{NEVER})?", f"a time such as Sun 03:00 or 03:00, or {NEVER}"
+)
 
 
 class PatchEntry(Section):
     """When the servers install security updates by themselves."""
 
     every: Annotated[str, _WEEKLY] = Field(
-        default="",
-        examples=["Sun 03:00"],
-        description="Days and time in UTC: `Sun 03:00`, `Tue,Fri 04:30`, or `03:00` for every day. By default only "
-        "`holdfast host patch` installs updates.",
+        default="Sun 03:00",
+        description="Days and time in UTC: `Sun 03:00`, `Tue,Fri 04:30`, or `03:00` for every day. With `never`, "
+        "only `holdfast host patch` installs updates.",
     )
 
 
@@ -360,7 +363,8 @@ class Document(Section):
     )
     layers: dict[LayerName, LayerEntry] = Field(
         json_schema_extra={"minProperties": 1},
-        description="What runs where: name → kind, engine, hosts and the engine's options.",
+        description="What runs where: name → kind, engine, hosts and the engine's options. A cluster with a database "
+        "or with `files` also has the layer `backup`, unless you write `backup: false`.",
     )
     mail: MailService | None = Field(default=None, description="Your mail service, for applications and alerts.")
     promises: PromisesEntry = Field(

@@ -11,9 +11,10 @@ from typing import Any
 from holdfast.components import registry
 from holdfast.design.cache_per_app import split_caches
 from holdfast.design.cross_field_rules import addresses_of, find_cross_field_errors, find_unknown_hosts, network_of
-from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
+from holdfast.design.document import NEVER, Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
 from holdfast.design.errors import closest_match, did_you_mean
 from holdfast.design.field_validation import validate
+from holdfast.design.implied_backup import BACKUP, with_backup_layer
 from holdfast.design.schema import engines_by_kind, keys_at, schema
 from holdfast.design.sites import find_site_conflicts, find_site_errors, site_number_of, with_sites
 from holdfast.design.tunnel import (
@@ -78,6 +79,9 @@ class Catalog:
 def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
     """Return the draft of a document, given as plain data."""
     catalog = _make_catalog(components)
+    declines_backups = _get_mapping(data, "layers").get(BACKUP) is False
+    if declines_backups:
+        data = {**data, "layers": {name: layer for name, layer in data["layers"].items() if name != BACKUP}}
     document, field_errors = validate(Document, data, (), catalog.known_keys, _PLACEHOLDERS)
     assert document is not None, "with the placeholders, any data gives a document"
     document = with_tunnel_addresses(document)
@@ -89,6 +93,8 @@ def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> 
     layers = {name: layer for name, (layer, _) in parsed_layers.items() if layer}
     layer_errors = (error for _, errors in parsed_layers.values() for error in errors)
     spec = _make_spec(document, host_names, layers)
+    if BACKUP in catalog.engines and BACKUP not in raw_layers and not declines_backups:
+        spec = with_backup_layer(spec, components[catalog.engines[BACKUP][0]])
     site_errors = tuple(find_site_errors(document))
     if document.sites and not site_errors:
         spec = with_sites(spec, document)
@@ -236,13 +242,21 @@ def _make_spec(document: Document, host_names: frozenset[str], layers: Mapping[s
         drills_allowed=document.drills.allowed,
         drills_stop_s=document.drills.stop_after,
         drills_pages_per_s=document.drills.pages_per_second,
-        patch_every=document.patch.every,
+        patch_every="" if document.patch.every == NEVER else document.patch.every,
+        implied=frozenset(_find_implied_settings(document)),
         wireguard=document.wireguard,
         time_servers=document.time_servers,
         mail=document.mail,
         site_number=document.site_number,
         standby_number=site_number_of(document, standby=True),
     )
+
+
+def _find_implied_settings(document: Document) -> Iterator[str]:
+    if "every" not in document.patch.model_fields_set:
+        yield "patch.every"
+    if "durability" not in document.promises.model_fields_set:
+        yield "promises.durability"
 
 
 def _unused_addresses(network: IPv4Network, used_addresses: set[str | None]) -> Iterator[str]:

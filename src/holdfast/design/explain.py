@@ -8,6 +8,7 @@ from pydantic import BaseModel
 
 from holdfast.design.cache_per_app import layers_as_written
 from holdfast.design.document import (
+    NEVER,
     Document,
     DrillsEntry,
     HostEntry,
@@ -92,7 +93,7 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
     yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key, **jump}
     drills = {"allowed": spec.drills_allowed, "stop_after": format_duration_option(spec.drills_stop_s)}
     yield ("drills",), DrillsEntry, drills | {"pages_per_second": spec.drills_pages_per_s}
-    yield ("patch",), PatchEntry, {"every": spec.patch_every}
+    yield ("patch",), PatchEntry, {"every": spec.patch_every or NEVER}
 
 
 def _format_objectives(promises: Promises | SitePromises) -> dict[str, str]:

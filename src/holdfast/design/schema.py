@@ -5,6 +5,7 @@ from typing import Any
 
 from holdfast.components import registry
 from holdfast.design.document import LAYER_NAME, Document
+from holdfast.design.implied_backup import BACKUP
 from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
 from holdfast.model.spec import Options
@@ -28,6 +29,8 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
     layers = {
         kind: {"anyOf": variants} if len(variants) > 1 else variants[0] for kind, variants in variants_by_kind.items()
     }
+    if BACKUP in layers:
+        layers[BACKUP] = {"anyOf": [*variants_by_kind[BACKUP], {"const": False, "description": "No backups."}]}
     root["properties"]["hosts"]["additionalProperties"] = False
     root["properties"]["layers"] |= {
         "properties": layers,

@@ -43,7 +43,7 @@ def _missing_backup_findings(site_spec: Spec, name: str, other: str) -> Iterator
         repository.offsite or site_spec.host(repository.host).site == name for repository in site_repositories
     ):
         message = f"{name} has no backups of its own: if {other} is lost, a dropped table cannot be restored"
-        yield Finding(message, f"site {name}", f"add a backup layer with a host at {name}")
+        yield Finding(message, f"site {name}", f"give the backups a host at {name}")
 
 
 def _single_server_findings(site_spec: Spec, name: str) -> Iterator[Finding]:

@@ -32,7 +32,7 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     if offsite_folder_of(spec):
         document["site_number"] = next_site_number
         document.pop("standby_number", None)
-    if spec.promises.durability is Durability.PROTECTION:
+    if spec.promises.durability is Durability.PROTECTION and "promises.durability" not in spec.implied:
         # With this durability, commits would wait for ever for a second server.
         document["promises"]["durability"] = Durability.AVAILABILITY.value
     for name, options in document["layers"].items():

@@ -47,6 +47,8 @@ class Ledger(TypedDict):
     vault: str
     # The hash of the design (the desired state) that was applied last, and the version of Holdfast that applied it.
     design: str
+    design_version: str
+    # The version of Holdfast that made the last change of any kind.
     version: str
     # The version of this server's copy of the cluster's state; see `Stamp` in `runner/sealing.py`.
     state: dict[str, Any]
@@ -66,7 +68,17 @@ def read_ledger() -> Ledger:
         stored_ledger = json.loads(previous_json)
         replace(LEDGER, previous_json, 0o600)
     empty_ledger = Ledger(
-        files={}, units={}, owed={}, archives=[], masked=[], installing=[], vault="", design="", version="", state={}
+        files={},
+        units={},
+        owed={},
+        archives=[],
+        masked=[],
+        installing=[],
+        vault="",
+        design="",
+        design_version="",
+        version="",
+        state={},
     )
     return cast(Ledger, empty_ledger | stored_ledger)
 

@@ -114,6 +114,8 @@ class Membership:
       while all others are healthy.
     - ``archives``: the hosts and off-site storages that hold the engine's `History`: its backups, logs or metrics.
     - ``history``: the files that are copied when that history moves to a new host.
+    - ``prepare_to_shrink``: the idempotent command that a staying member runs before others leave; () for none. It
+      gets the member's context as it will be afterwards.
     - ``expel(context, host)``: the idempotent command by which a member removes a host from the group.
     - ``forget(context, host)``: the idempotent command by which a member stops fencing or blocking a host that has
       been removed. The command must work even if the member is stopped.
@@ -131,6 +133,7 @@ class Membership:
     replicated: bool = False
     archives: Callable[[Spec, Layer], tuple[str, ...]] = lambda _spec, _layer: ()
     history: Callable[[Context], History | None] = lambda _context: None
+    prepare_to_shrink: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     expel: HostCommand | None = None
     forget: HostCommand | None = None
     rebuild: Callable[[Context], tuple[str, ...]] | None = None

@@ -6,6 +6,7 @@ names. A cluster file does not tell which layer came first, so the vault records
 """
 
 from collections.abc import Collection, Iterator, Mapping
+from zlib import crc32
 
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Layer, Options, Spec
@@ -30,7 +31,12 @@ def distinguishing_name(spec: Spec, layer: Layer) -> str:
 
 def port_slot(layer: Layer) -> int:
     """Return a number from 0 to 200 that no other database layer has."""
-    return _PORT_SLOTS if layer.name == layer.kind else layer.name_hash(_PORT_SLOTS)
+    return port_slot_of(layer.name)
+
+
+def port_slot_of(name: str) -> int:
+    """Return the `port_slot` of a database layer with this name."""
+    return _PORT_SLOTS if name == "database" else crc32(name.encode()) % _PORT_SLOTS
 
 
 def find_first_layers(spec: Spec, vault: Mapping[str, str], applied_members: Collection[str]) -> dict[str, str]:

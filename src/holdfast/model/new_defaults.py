@@ -9,7 +9,7 @@ class NewDefault:
 
     - ``change``: the new behaviour, such as "backups are on".
     - ``effect``: what the operator or the customers will notice.
-    - ``old_line``: the setting that keeps the old behaviour, such as "layers.cache.policy: allkeys-lru".
+    - ``old_line``: the setting that keeps the old behaviour, such as "layers.cache.eviction: allkeys-lru".
     """
 
     change: str

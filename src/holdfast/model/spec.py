@@ -244,6 +244,7 @@ class Spec:
     - ``wireguard``: whether the hosts' addresses lie inside a tunnel between their public addresses.
     - ``drills_stop_s``: a drill is stopped if no write succeeds for this long.
     - ``patch_every``: the schedule of automatic package updates, such as "Sun 03:00"; "" for none.
+    - ``implied``: the settings of cluster-wide safety that the file leaves to their defaults, such as "patch.every".
     - ``sources``: the directories that layers refer to.
     - ``secret_variables``: for each layer, the names of the variables that operators have set.
     - ``imported_layers``: the applications that no longer wait for an import, and are therefore open to visitors.
@@ -267,6 +268,7 @@ class Spec:
     drills_stop_s: float = 120.0
     drills_pages_per_s: int = 10
     patch_every: str = ""
+    implied: frozenset[str] = frozenset()
     wireguard: bool = False
     time_servers: tuple[str, ...] = ()
     mail: MailService | None = None

@@ -9,6 +9,7 @@ from dataclasses import replace
 from itertools import chain, dropwhile
 from typing import Any
 
+from holdfast import __version__
 from holdfast.design.design import Design
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
@@ -65,7 +66,7 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
 
     await apply_separately(ctx, plan, separate_names, apply_one)
     other_removals = [change for change in removals if change.member.component not in separate_names]
-    await _remove_obsolete(ctx, other_removals, design=ctx.design.digest)
+    await _remove_obsolete(ctx, other_removals, design=ctx.design.digest, design_version=__version__)
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:

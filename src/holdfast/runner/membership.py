@@ -112,6 +112,7 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
     for name in phase.regrouped_components:
         for member in sorted(phase.leaving.intersection(design.members_of(name))):
             await _step_down(ctx, phase, member)
+        await _prepare_to_shrink(ctx, phase, name)
     for name in removal.stop_order(design):
         members = tuple(phase.leaving.intersection(design.members_of(name)))
         if name not in phase.after.components:
@@ -150,6 +151,15 @@ async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
     await wait_for(ctx, phase.staying_members(member.component))
     if member.host in ctx.fleet.wires:
         await converge.switch_over(ctx, member)
+
+
+async def _prepare_to_shrink(ctx: RunContext, phase: Phase, component: str) -> None:
+    """Let one of the staying members prepare for the smaller group, if the component loses a member."""
+    staying = next((member for member in phase.staying_members(component) if member.host in ctx.fleet.wires), None)
+    if staying and phase.leaving.intersection(ctx.design.members_of(component)):
+        make_argv = ctx.design.components[component].membership.prepare_to_shrink
+        if argv := make_argv(phase.after.contexts[staying]):
+            await ctx.fleet.run(staying.host, argv, COMMAND_TIMEOUT_S)
 
 
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:

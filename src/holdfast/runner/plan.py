@@ -6,14 +6,15 @@ The *design* is the desired state of the cluster. A *part* is one item of it, su
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from difflib import unified_diff
 from hashlib import sha256
 from typing import Any
 
-from holdfast.design.design import Design
+from holdfast.design.design import Design, find_new_defaults
 from holdfast.design.render import describe_part
 from holdfast.model.member import Member
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.parts import (
     Archive,
     Effect,
@@ -30,6 +31,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.probes import Reading
 from holdfast.runner.manifest import is_on_servers
+from holdfast.runner.version import has_old_defaults
 
 # The key prefix of a change that stops a service which Holdfast does not manage.
 FOREIGN_KEY_PREFIX = "foreign:"
@@ -101,6 +103,7 @@ class Plan:
     - ``moves``: sentences that describe how members join and leave the cluster.
     - ``new_hosts``: the hosts that Holdfast has never changed.
     - ``unfinished``: whether an earlier command was interrupted. If so, even an empty plan must be applied.
+    - ``new_defaults``: the changed defaults that this plan brings to a cluster from before version 2.0.
     """
 
     cluster: str
@@ -111,6 +114,7 @@ class Plan:
     moves: tuple[str, ...] = ()
     new_hosts: tuple[str, ...] = ()
     unfinished: bool = False
+    new_defaults: tuple[NewDefault, ...] = ()
 
     @property
     def is_empty(self) -> bool:
@@ -147,6 +151,7 @@ class Plan:
             "changes": [change.as_json() for change in self.changes],
             "moves": list(self.moves),
             "notes": list(self.notes),
+            "new_defaults": [asdict(new_default) for new_default in self.new_defaults],
             "unreachable": dict(self.unreachable),
         }
 
@@ -184,6 +189,7 @@ def make_plan(
         unreachable,
         new_hosts=new_hosts,
         unfinished=unfinished,
+        new_defaults=find_new_defaults(design) if any(map(has_old_defaults, ledgers.values())) else (),
     )
 
 

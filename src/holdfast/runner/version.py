@@ -1,6 +1,8 @@
 """Prevent an older version of Holdfast from changing a cluster that a newer version has changed."""
 
 import re
+from collections.abc import Mapping
+from typing import Any
 
 from holdfast import __version__
 from holdfast.runner.errors import RunError
@@ -21,6 +23,11 @@ def refuse_newer(host: str, applied_by: str) -> None:
             f"{host} was last changed by Holdfast {applied_by}, and this is Holdfast {__version__}: "
             f"install {applied_by} or newer. Nothing was changed"
         )
+
+
+def has_old_defaults(ledger: Mapping[str, Any]) -> bool:
+    """Return whether a host's last complete apply was made before version 2.0, which changed many defaults."""
+    return bool(ledger["design"]) and _parse_version(ledger.get("design_version", "")) < (2, 0)
 
 
 def _parse_version(version: str) -> tuple[int, ...]:

@@ -10,6 +10,7 @@ from holdfast.design.design import Design
 from holdfast.design.layout import data_folders_of
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.parts import Effect
 from holdfast.model.task import Task
 from holdfast.runner.operation import MatchRelease, Patch, Restart
@@ -58,6 +59,8 @@ def plan_lines(plan: Plan, diffs: bool | None, verbose: bool = False) -> Iterato
             yield make_line(f"{number}. {clean(move)}", indent=2, hang=3)
         yield make_line((_RESTART_NOTICE, "dim"), indent=2)
         yield BLANK
+    if plan.new_defaults:
+        yield from _new_default_lines(plan.new_defaults)
     for note in plan.notes:
         yield make_line((f"note: {clean(note)}", "cyan"), hang=6)
     for host, reason in sorted(plan.unreachable.items()):
@@ -93,6 +96,14 @@ def removal_lines(design: Design, without: frozenset[str]) -> Iterator[Line]:
     yield make_line("Its firewall, configuration, releases and keys are removed. Files it replaced are restored.")
     yield make_line("Packages, users and off-site backups stay, and so does this data:")
     yield from columns(rows, indent=2)
+
+
+def _new_default_lines(new_defaults: Iterable[NewDefault]) -> Iterator[Line]:
+    yield make_line(("Holdfast 2.0 has safer defaults, and these apply to your cluster:", "bold"))
+    for new_default in new_defaults:
+        yield make_line("• ", (new_default.change, "bold"), f": {new_default.effect}", indent=2, hang=2)
+        yield make_line(("to keep the old behaviour: ", "dim"), new_default.old_line, indent=4, hang=2)
+    yield BLANK
 
 
 def _fold_diff(change: Change, plan: Plan) -> str:

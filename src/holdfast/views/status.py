@@ -56,7 +56,7 @@ class StatusView:
         overview = grid if grid_fits else _component_summary(self.status)
         applications = (*traffic_lines(self.status.traffic), *mode_lines(self.status))
         summary = (headline(self.status), *applications, *problem_report(self.status))
-        yield Page((*summary, BLANK, *overview, *_warning_lines(self.status)))
+        yield Page((*summary, BLANK, *overview, *_warning_lines(self.status), *_upkeep_lines(self.status)))
 
 
 def problem_report(status: Status) -> tuple[Line, ...]:
@@ -215,6 +215,13 @@ def _warning_lines(status: Status) -> Iterable[Line]:
         yield BLANK
     for warning, names in warnings.items():
         yield make_line(("! ", "yellow"), (format_list(names, limit=4), "bold"), f": {warning}", indent=2, hang=2)
+
+
+def _upkeep_lines(status: Status) -> Iterable[Line]:
+    next_run = (f"next patch run: {clean(status.next_patch_run)}",) if status.next_patch_run else ()
+    if notes := (*next_run, *status.reminders):
+        yield BLANK
+        yield from (make_line((note, "dim"), indent=2, hang=2) for note in notes)
 
 
 def _problem_lines(all_problems: tuple[Problem, ...]) -> Iterable[Line]:

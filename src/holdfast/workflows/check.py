@@ -25,7 +25,7 @@ def summarize_file(file: Path, design: Design) -> None:
     """Print the reminders and the summary line that follow the findings of a cluster file."""
     spec = design.spec
     if not spec.patch_every:
-        say('this file schedules no security updates: run holdfast host patch, or add `patch: {every: "Sun 03:00"}`')
+        say("this file schedules no security updates: run holdfast host patch yourself, or remove `patch.every`")
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
 

@@ -97,8 +97,6 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
         layers["files"] = {"kind": "files"}
     has_data = any(options["kind"] in ("database", "files") for options in layers.values())
     placement = place_layers(servers, has_database=True)
-    placement["dcs"] = placement["database"]
-    layers["dcs"] = {"kind": "dcs"}
     if has_data:
         layers["backup"] = {"kind": "backup"}
     if has_data and offsite:

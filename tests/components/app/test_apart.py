@@ -9,6 +9,7 @@ from holdfast.components.app.spec import container_id_range
 from holdfast.components.firewall.build import OUTGOING_RULES
 from holdfast.components.valkey.readings import read_server
 from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -110,6 +111,7 @@ def test_an_application_may_name_one_cache_or_none() -> None:
 )
 def test_a_queue_in_a_cache_that_drops_any_key_is_foreseen(more: str, told: bool) -> None:
     text = TEXT.replace("python3 -m news}\n", f"python3 -m news{WORKERS}") + more
+    text = text.replace("  cache: {}", "  cache: {eviction: allkeys-lru}")
     spec = build_spec(text)
     found = [each.message for each in weaknesses(spec) if "jobs" in each.message]
     assert found == ["cache may evict any key when it is full, including jobs queued for news"] * told
@@ -125,6 +127,8 @@ def test_a_queue_in_a_cache_that_drops_any_key_is_foreseen(more: str, told: bool
         ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:noeviction", "95% of `maxmemory` is in use"),
         ("used_memory:85\nmaxmemory:100\nmaxmemory_policy:noeviction", ""),
         ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:allkeys-lru", ""),
+        ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:volatile-lru\ndb0:keys=90,expires=80,avg_ttl=9", ""),
+        ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:volatile-lru\ndb0:keys=90,expires=2,avg_ttl=9", "95%"),
     ],
 )
 def test_a_cache_says_that_jobs_may_be_gone_or_find_no_room(facts: str, told: str) -> None:
@@ -133,9 +137,12 @@ def test_a_cache_says_that_jobs_may_be_gone_or_find_no_room(facts: str, told: st
     assert bool(warning) == bool(told)
 
 
-def test_who_shares_a_cache_without_passwords_is_told() -> None:
+def test_sharing_a_cache_without_passwords_takes_a_line() -> None:
     text = TEXT.replace("cache: {}", "cache: {engine: memcached}")
     shared = "app, news share cache, which has no password: each can read and change the others' data"
+    with pytest.raises(SpecError, match=shared):
+        build_spec(text)
+    text = text.replace("engine: memcached", "engine: memcached, mutual_trust: true")
     assert shared in [each.message for each in weaknesses(build_spec(text))]
     apart = with_news(cache="none").replace("  cache: {}", "  cache: {engine: memcached}")
     made = design(apart)

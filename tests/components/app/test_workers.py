@@ -56,7 +56,7 @@ def made_settings(made: Design) -> list[File]:
 def test_without_single_workers_nobody_has_to_agree() -> None:
     made = design(TEXT.partition("    workers:")[0] + "    workers: {mail: {command: python3 mail.py}}\n")
     assert "app-single.service" not in files(made)
-    assert not made.members_of("etcd")
+    assert not any(binding.client.component == "app" for binding in made.bindings if binding.need.kind == "lock")
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,8 @@ layers:
 """
 SETTINGS = "/etc/etcd/locks/settings.json"
 
+ON_TWO_HOSTS = TEXT.replace("[a, b, c], early_failover: true", "[a, b]") + "promises: {durability: availability}\n"
+
 
 @pytest.fixture(scope="module")
 def made() -> Design:
@@ -40,7 +42,7 @@ def test_only_hosts_of_databases_have_a_key_or_a_way_to_etcd(made: Design) -> No
 
 
 def test_a_member_without_a_database_can_ask_the_others_to_let_it_in() -> None:
-    flows = design(TEXT.replace("[a, b, c], early_failover: true", "[a, b]")).flows
+    flows = design(ON_TWO_HOSTS).flows
     assert {each.target for each in flows if (each.source, each.port) == ("c", 2379)} == {*"ab"}
 
 
@@ -106,5 +108,5 @@ def test_check_names_a_tie_breaker_on_a_host_of_applications(made: Design) -> No
         ]
 
     assert found(made) == []
-    two = TEXT.replace("[a, b, c], early_failover: true", "[a, b]").replace("c: 10.5.0.3, ", "")
+    two = ON_TWO_HOSTS.replace("c: 10.5.0.3, ", "")
     assert found(design(two)) == ["root on d"]

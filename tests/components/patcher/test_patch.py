@@ -62,13 +62,9 @@ def test_a_schedule_gives_no_further_host_access_to_the_dcs() -> None:
     assert design().contexts[Member("patcher", "d")].identities == ("patch",)
 
 
-@pytest.mark.parametrize(
-    ("layers", "every", "words"),
-    [("database: {}", "Sunday 3am", "such as Sun 03:00"), ("cache: {hosts: [a, b, c]}", "03:00", "dcs: {hosts")],
-)
-def test_a_schedule_that_cannot_work_is_refused(layers: str, every: str, words: str) -> None:
-    with pytest.raises(KnownError, match=words):
-        design(layers, every)
+def test_a_schedule_that_cannot_work_is_refused() -> None:
+    with pytest.raises(KnownError, match="such as Sun 03:00"):
+        design("database: {}", "Sunday 3am")
 
 
 def test_a_rollback_covers_the_latest_run_and_no_earlier_one() -> None:

@@ -29,6 +29,7 @@ from holdfast.model.storage import repositories
 from holdfast.model.warnings import Code
 from tests.support.cluster_files import build_design
 
+AVAILABILITY = "promises: {durability: availability}\n"
 TEXT = """\
 name: shop
 hosts:
@@ -58,7 +59,7 @@ def test_two_hosts_keep_backups_so_that_one_is_never_the_leaders() -> None:
 
 
 def test_hosts_without_a_database_come_first() -> None:
-    assert homes(TEXT.replace("database: {}", "database: {hosts: [b, c]}")) == ["a", "c"]
+    assert homes(TEXT.replace("database: {}", "database: {hosts: [b, c]}") + AVAILABILITY) == ["a", "c"]
 
 
 @pytest.mark.parametrize(("databases", "kept", "warned"), [("b, c", ["b", "c"], []), ("c", ["a", "c"], ["a"])])
@@ -66,6 +67,7 @@ def test_a_web_server_apart_from_the_database_is_the_last_choice(
     databases: str, kept: list[str], warned: list[str]
 ) -> None:
     text = TEXT.replace("database: {}", f"database: {{hosts: [{databases}]}}\n  app: {{source: s, command: x}}")
+    text += AVAILABILITY
     assert homes(text) == kept
     found = (
         each.message for each in weaknesses(build_design(text).spec) if "trust the hosts that keep" in each.message
@@ -90,14 +92,14 @@ def test_the_database_hands_its_log_over_only_where_somebody_keeps_it() -> None:
         return next(part.content for part in parts if isinstance(part, File) and part.path.endswith("restart.json"))
 
     assert '"archive_mode": "on"' in restarting(TEXT)
-    assert "archive_mode" not in restarting(TEXT.replace("  backup: {}\n", ""))
+    assert "archive_mode" not in restarting(TEXT.replace("backup: {}", "backup: false"))
 
 
 def test_nobody_else_gets_the_log_that_the_backups_need() -> None:
     own = "database: {parameters: {archive_mode: on, archive_command: cp %p /srv}}"
     with pytest.raises(SpecError, match="archive_command is set by Holdfast: the backups need WAL"):
         build_design(TEXT.replace("database: {}", own))
-    assert build_design(TEXT.replace("database: {}", own).replace("  backup: {}\n", ""))
+    assert build_design(TEXT.replace("database: {}", own).replace("backup: {}", "backup: false"))
 
 
 @pytest.mark.parametrize(

@@ -27,10 +27,11 @@ layers:
   database: {hosts: [a, b, c]}
   newsdb: {kind: database, hosts: [a, b]}
   cache: {hosts: [a, b, c]}
-  pages: {kind: cache, engine: memcached, hosts: [a, b]}
+  pages: {kind: cache, engine: memcached, hosts: [a, b], mutual_trust: true}
   backup: {to: [{hosts: [e]}]}
   logs: {hosts: [a, b]}
   metrics: {hosts: [b, c]}
+promises: {durability: availability}
 """
 # Where engines name the file of those whom they let in.
 TRUST = re.compile(

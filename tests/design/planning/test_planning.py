@@ -15,6 +15,7 @@ from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.software import LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
 from tests.support.cli import Desk, Keyboard
+from tests.support.cluster_files import build_spec
 from tests.support.project import ROOT
 
 PRICES = read_prices()
@@ -201,7 +202,7 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
         ("-a uploads=19TB", "keep uploads in object storage"),
         ("-a software=docker -a storage=folders", "containers cannot share"),
-        ("-a software=2xwordpress -a trust=no", "cannot isolate"),
+        ("-a software=2xwordpress -a second_place=standby", "cannot isolate"),
         ("-a traffic=250rps -a servers=3", "-a servers=any"),
         ("-a peak=2 10.0.0.1 10.0.0.2", "needs three servers"),
     ],
@@ -308,9 +309,18 @@ def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_many_sites_draw_few_findings(desk: Desk) -> None:
-    desk.holdfast("init", "-asoftware=5 WordPress, static")
+    desk.holdfast("init", "-asoftware=5 WordPress, static", "-atrust=yes")
     printed = desk.holdfast("check")[1]
     assert (printed.count("sends mail"), "sessions" in printed, "5 applications share" in printed) == (1, False, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [2, 40])
+def test_sites_share_no_mariadb_unless_the_user_says_so(desk: Desk, count: int) -> None:
+    assert desk.holdfast("init", f"-asoftware={count} WordPress")[0] == 0
+    spec = build_spec(FILE.read_text())
+    assert len({app.options.database for app in spec.of_kind("app")}) == len(spec.of_kind("database")) == count
+    assert "mutual_trust" not in FILE.read_text()
 
 
 @pytest.mark.slow

@@ -139,7 +139,8 @@ def test_undoing_twice_is_undoing_once(name: str) -> None:
 def test_scripts_are_constants(name: str) -> None:
     """The text of a script is the same on every host: what differs is handed over as words."""
     by_host = {host: list(scripts(faults()[name], host)) for host in everyone("three")}
-    assert by_host["a"] == by_host["b"] == by_host["c"]
+    # A fault of a backup repository concerns only the hosts that have one.
+    assert len({tuple(texts) for texts in by_host.values() if texts}) <= 1
 
 
 def scripts(fault: Fault, host: str) -> Iterator[str]:

@@ -17,12 +17,22 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if layer.hosts:
         return layer.hosts
     client_hosts = sorted({host for client in _client_layers(spec) for host in client.hosts})
+    if not client_hosts and spec.patch_every:
+        return _place_for_patching(spec)
     if len(client_hosts) == 2:
         # A third member breaks ties.
         return spec.spread_over_zones(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
     # Use up to five members. Their number must be odd, so four hosts get only three.
     member_count = _SMALL_CLUSTER_SIZE if len(client_hosts) == 4 else _LARGE_CLUSTER_SIZE
     return _spread_over_zones(spec, client_hosts, member_count)
+
+
+def _place_for_patching(spec: Spec) -> tuple[str, ...]:
+    """Return the members of a dcs that only holds the lock by which hosts take turns to install updates."""
+    used_hosts = {host for layer in spec.layers.values() for host in layer.hosts}
+    count = _SMALL_CLUSTER_SIZE if len(used_hosts) >= _SMALL_CLUSTER_SIZE else 1
+    # A database that needs the dcs later would have it on its own hosts.
+    return spec.spread_over_zones(_spread_over_zones(spec, spec.hosts_of("database"), count), used_hosts, count)
 
 
 def _client_layers(spec: Spec) -> tuple[Layer, ...]:
@@ -59,6 +69,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report a one-member cluster, a majority in one zone, and members that expose the databases to attack."""
     members = place(spec, layer)
+    if not layer.hosts and not _client_layers(spec):
+        # Without the dcs, patching only waits.
+        return
     if len(members) == 1:
         message = (
             f"etcd has one member ({members[0]}): "
@@ -79,7 +92,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage after a loss of members: without a majority, failover is impossible."""
-    if len(loss.surviving_hosts) > len(context.peers) // 2:
+    if len(loss.surviving_hosts) > len(context.peers) // 2 or not _client_layers(context.spec):
         return NO_OUTAGE
     return Outage(UNTIL_REPAIRED, f"{_describe_clients(context.spec)} cannot fail over", impact=Impact.NOBODY)
 

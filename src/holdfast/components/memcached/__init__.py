@@ -3,7 +3,7 @@
 from holdfast.components.memcached.build import build, declare
 from holdfast.components.memcached.faults import faults
 from holdfast.components.memcached.probes import probes
-from holdfast.components.memcached.spec import MemcachedOptions, weaknesses
+from holdfast.components.memcached.spec import MemcachedOptions, check, weaknesses
 from holdfast.model.contract import Component, Drills, Rules
 
 # Not vital: applications recompute missing entries, so a dead server slows the site down but causes no outage.
@@ -17,6 +17,6 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(weaknesses=weaknesses),
+    rules=Rules(check=check, weaknesses=weaknesses),
     drills=Drills(faults=faults),
 )

@@ -1,14 +1,16 @@
 """Options of a cache layer served by memcached, and the risks that `holdfast check` reports for it."""
 
+from collections.abc import Iterator
 from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
-from holdfast.model.spec import ApplicationOptions, Layer, ShardedOptions, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, Problem, ShardedOptions, Spec
 
 _MEGABYTES_PER_UNIT = {"mb": 1, "gb": 1024}
+_SEPARATION_ADVICE = "keep this cache for one application, and give the others another cache or `cache: none`"
 
 Memory = Annotated[
     str, PlainValidator(size_validator("256mb", tuple(_MEGABYTES_PER_UNIT))), size_schema(*_MEGABYTES_PER_UNIT)
@@ -22,6 +24,11 @@ class MemcachedOptions(ShardedOptions):
         default="256mb",
         description="Memory for data on each server (256mb, 2gb). The size of the cache is the sum over all servers. "
         "Unless this option is set, the amount grows with the server's memory.",
+    )
+    mutual_trust: bool = Field(
+        default=False,
+        description="Lets several applications use this layer. An attacker who takes over one of them can then read "
+        "and change the others' cached data, including their sessions.",
     )
 
     def memory_bytes(self, _host: str) -> int:
@@ -46,14 +53,26 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {lost_keys}"
     remedy = "use this cache only for data that the application can recreate"
     data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity=Severity.LOW)
+    if message := _describe_sharing(spec, layer):
+        return data_loss, Finding(message, f"layers.{layer.name}", _SEPARATION_ADVICE)
+    return (data_loss,)
+
+
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse applications that share the cache, unless the file says that they trust each other."""
+    if (message := _describe_sharing(spec, layer)) and not MemcachedOptions.of(layer).mutual_trust:
+        hint = f"{_SEPARATION_ADVICE}; or allow the sharing with `mutual_trust: true`"
+        yield Problem(("layers", layer.name), message, hint, on_key=True)
+
+
+def _describe_sharing(spec: Spec, layer: Layer) -> str:
+    """Return a message that names the applications which share the cache; "" if at most one uses it."""
     applications = [
         other.name
         for other in spec.layers.values()
         if isinstance(other.options, ApplicationOptions) and other.options.uses_cache(layer.name)
     ]
     if len(applications) < 2:
-        return (data_loss,)
+        return ""
     names = ", ".join(applications)
-    message = f"{names} share {layer.name}, which has no password: each can read and change the others' data"
-    remedy = "keep this cache for one application, and give the others another cache or `cache: none`"
-    return data_loss, Finding(message, f"layers.{layer.name}", remedy)
+    return f"{names} share {layer.name}, which has no password: each can read and change the others' data"

@@ -1,6 +1,6 @@
 """Update packages one host at a time. One program does both `holdfast host patch` and scheduled patching."""
 
-from holdfast.components.patcher.build import build, build_host_settings, check, declare
+from holdfast.components.patcher.build import build, build_host_settings, declare, new_defaults
 from holdfast.components.patcher.probes import probes
 from holdfast.model.contract import Component, Monitoring, Rules, on_all_hosts
 
@@ -12,6 +12,6 @@ component = Component(
     build=build,
     probes=probes,
     vital=False,
-    rules=Rules(check=check),
+    rules=Rules(new_defaults=new_defaults),
     monitoring=Monitoring(monitor_neighbours=build_host_settings),
 )

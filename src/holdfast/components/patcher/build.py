@@ -6,10 +6,11 @@ from functools import partial
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.parts import Directory, File, Link, Package, Part, User, escape_marks, running_unit, value_mark
 from holdfast.model.probes import PROBES_FILE
 from holdfast.model.programs import launcher_file, probes_file
-from holdfast.model.spec import Host, Layer, Problem, Spec
+from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
 from holdfast.model.updates import PROGRAM
@@ -20,6 +21,7 @@ PURPOSE = "patch"
 SETTINGS_FOLDER, STATE_FOLDER, UNIT_FOLDER = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 USER = "holdfast-patch"
 SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.service"
+TIMER = "holdfast-patch.timer"
 
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -32,16 +34,13 @@ def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
 
 
-def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
-    """Refuse a schedule in a cluster that has no dcs for its lock."""
-    if not spec.patch_every or any(layer.kind == "dcs" or layer.options.needs_dcs for layer in spec.layers.values()):
-        return ()
-    suggested_count = 3 if len(spec.hosts) >= 3 else 1
-    hosts = ", ".join(host.name for host in spec.hosts[:suggested_count])
-    message = (
-        "scheduled patching needs a dcs to hold the lock that makes hosts take turns, but this cluster has no dcs"
-    )
-    return (Problem(("patch", "every"), message, f"add `dcs: {{hosts: [{hosts}]}}` under `layers`"),)
+def new_defaults(spec: Spec, _layer: Layer) -> Iterator[NewDefault]:
+    """Name the schedule, if the file leaves it to the default."""
+    if "patch.every" in spec.implied:
+        effect = "one host after the other hands over its work, is updated, and reboots if it must"
+        if len(spec.hosts) == 1:
+            effect = "the site is down while an update restarts a service or reboots the only server"
+        yield NewDefault(f"security updates are installed every {spec.patch_every} UTC", effect, "patch.every: never")
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -73,7 +72,7 @@ def _build_units(context: Context) -> Iterator[Part]:
     for name in ("patch-answers.socket", "patch-peers.socket", "patch-look.timer"):
         yield from running_unit(f"holdfast-{name}", render_unit(f"{name}.j2", address=context.host.address))
     if schedule := context.spec.patch_every:
-        yield from running_unit("holdfast-patch.timer", render_unit("patch.timer.j2", every=schedule))
+        yield from running_unit(TIMER, render_unit("patch.timer.j2", every=schedule))
 
 
 def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:

@@ -1,14 +1,15 @@
-"""Probe the pending updates and the result of the last patching. A timer queries apt; the probe only reads files."""
+"""Probe the pending updates and the result of the last patching. A timer queries apt; the probe never does."""
 
-from holdfast.components.patcher.build import SERVICE, STATE_FOLDER
+from holdfast.components.patcher.build import SERVICE, STATE_FOLDER, TIMER
 from holdfast.components.patcher.readings import read_patching
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe, host_state
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Return the probe that reads the host's time and the patcher's state files."""
+    """Return the probe that reads the host's time, the patcher's state files and the time of its next run."""
     # These files hold the pending updates, the progress of the current patching, and the result of the last one.
     documents = {name: f"{STATE_FOLDER}/{name}.json" for name in ("open", "turn", "result")}
-    collector = host_state(documents=documents, listings={"folder": STATE_FOLDER})
+    next_run = ("systemctl", "show", "--timestamp=utc", "--value", "--property=NextElapseUSecRealtime", TIMER)
+    collector = host_state(documents=documents, listings={"folder": STATE_FOLDER}, outputs={"next": next_run})
     return (Probe("updates", collector, read_patching, units=(SERVICE,)),)

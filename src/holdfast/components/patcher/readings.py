@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.model.probes import Answer, Reading, State
+from holdfast.model.updates import NEXT_PATCH_FACT
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAY_S = 86400
@@ -24,6 +25,7 @@ def read_patching(answer: Answer) -> Reading:
       vulnerabilities by source package, and ``since_s`` has the time when each security update was first seen.
     - ``turn``: the progress of this host's current or last patching; see `Turn` in `model/updates.py`.
     - ``result``: how the last patch request ended; see `Outcome` in `service/state.py`.
+    - ``next``: systemd's answer about the next scheduled run; its output is empty if there is none.
     - ``now``: the host's time.
     """
     if not answer.get("folder"):
@@ -35,6 +37,8 @@ def read_patching(answer: Answer) -> Reading:
     if pending_updates:
         metrics |= _update_metrics(pending_updates, now_s)
     facts = {name: str(value) for name, value in metrics.items()}
+    if next_run := answer.get("next", {}).get("stdout", "").strip():
+        facts[NEXT_PATCH_FACT] = next_run
     failure = result.get("failure", "").partition("\n")[0]
     if phase == "failed":
         reason = f"patching has stopped here: {failure or 'a retry is in progress'}"

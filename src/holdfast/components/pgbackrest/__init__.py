@@ -8,6 +8,7 @@ from holdfast.components.pgbackrest.spec import (
     check,
     check_credential_files,
     credential_files,
+    new_defaults,
     place,
     repository_locations,
     weaknesses,
@@ -32,6 +33,7 @@ component = Component(
     rules=Rules(
         check=check,
         weaknesses=weaknesses,
+        new_defaults=new_defaults,
         files=credential_files,
         check_files=check_credential_files,
         dropped_in_lab=("to",),

@@ -8,6 +8,7 @@ from datetime import datetime
 from holdfast.model import key_files, storage
 from holdfast.model.debian import Debian
 from holdfast.model.finding import Finding, Severity
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, repositories
 
@@ -95,6 +96,17 @@ def _check_offsite_state(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if is_offsite and wal_database_hosts(spec) and not can_store_state(spec) and not has_other_backups:
         message = f"on Debian {spec.debian}, the backups' encryption key is copied off-site only with file backups"
         yield Problem(("layers", layer.name, "to"), message, "add a folder to an application's `files`")
+
+
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the backups, if the file does not ask for them."""
+    if "layers.backup" in spec.implied:
+        hosts = " and ".join(repository_locations(spec, layer))
+        effect = (
+            f"{BackupOptions.of(layer).keep} of backups take disk space on {hosts}, "
+            "and each database server restarts once, one after the other"
+        )
+        yield NewDefault("backups are on", effect, "layers.backup: false")
 
 
 def credential_files(layer: Layer) -> Mapping[str, str]:

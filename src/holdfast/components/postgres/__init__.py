@@ -17,7 +17,8 @@ from holdfast.components.postgres.operations import (
 )
 from holdfast.components.postgres.probes import probes, reason_not_to_replace, violations, watches
 from holdfast.components.postgres.sites import forget_sites
-from holdfast.components.postgres.spec import PostgresOptions, check, outage, weaknesses
+from holdfast.components.postgres.spec import PostgresOptions, check, new_defaults, outage, weaknesses
+from holdfast.components.postgres.steps import stop_requiring_replicas
 from holdfast.components.postgres.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
@@ -36,12 +37,20 @@ component = Component(
     membership=Membership(
         data_folders=lambda context: (own_names(context).data,),
         replicated=True,
+        prepare_to_shrink=stop_requiring_replicas,
         rebuild=rebuild,
         survive=survive,
         forget_sites=forget_sites,
     ),
     rules=database_rules(
-        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, dropped_on_survivor=("sync_replicas",))
+        guarantees,
+        Rules(
+            check=check,
+            weaknesses=weaknesses,
+            new_defaults=new_defaults,
+            outage=outage,
+            dropped_on_survivor=("sync_replicas",),
+        ),
     ),
     leading=Leading(
         roles=("leader",),

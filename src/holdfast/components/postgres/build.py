@@ -36,7 +36,7 @@ from holdfast.components.postgres.names import (
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.service.pinned import SUPERUSER_SESSION
 from holdfast.components.postgres.sites import SLOTS, other_site_peers, site_command, site_parts
-from holdfast.components.postgres.spec import PostgresOptions
+from holdfast.components.postgres.spec import PostgresOptions, durability_of
 from holdfast.components.postgres.steps import configuration_steps, step_name_suffix
 from holdfast.components.postgres.versions import PATRONI_VERSIONS
 from holdfast.model.component import Context, Declaration, Need, Peer
@@ -260,7 +260,7 @@ def _archive_terms(context: Context) -> ArchiveTerms | None:
 
 def _configuration_parts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
-    options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
+    options, durability = PostgresOptions.of(context.layer), durability_of(context.spec, context.layer)
     # max_wal_senders is derived from the number of hosts, and a standby must not set it lower than its primary. So
     # the hosts of both sites are counted, which gives both sites the same value.
     host_count = len(context.peers) + len(other_site_peers(context))

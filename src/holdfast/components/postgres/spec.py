@@ -14,6 +14,7 @@ from holdfast.components.postgres.versions import VERSIONS
 from holdfast.model.component import Context
 from holdfast.model.debian import Debian
 from holdfast.model.finding import Finding
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.parameters import ParameterProblem, Scalar
 from holdfast.model.promises import Durability
@@ -113,7 +114,7 @@ class PostgresOptions(Options):
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse a reserved name, too many synchronous replicas, wrong parameters, and a site that could never write."""
+    """Refuse a reserved name, too many synchronous replicas, wrong parameters, and an unworkable durability."""
     if layer.name in RESERVED_NAMES:
         message = f"a database cannot be called {layer.name}: the name is reserved in /etc/patroni"
         yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
@@ -128,9 +129,44 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield from _check_parameters(layer)
     yield from _check_extensions(layer)
     yield from _check_archiving(spec, layer)
-    if spec.site and host_count <= 1 and spec.promises.durability is Durability.PROTECTION:
+    yield from _check_durability(spec, layer)
+
+
+def durability_of(spec: Spec, layer: Layer) -> Durability:
+    """Return what the layer's commits wait for. By default that is a replica, unless the layer has only one host."""
+    if "promises.durability" in spec.implied and len(layer.hosts) == 1:
+        return Durability.AVAILABILITY
+    return spec.promises.durability
+
+
+def _has_spare_replica(layer: Layer) -> bool:
+    return len(layer.hosts) - 1 > PostgresOptions.of(layer).sync_replicas
+
+
+def _check_durability(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse a site that could never write, and a default that would either stop writes or risk them."""
+    if durability_of(spec, layer) is not Durability.PROTECTION or _has_spare_replica(layer):
+        return
+    if "promises.durability" in spec.implied:
+        message = (
+            f"{layer.name} has no spare replica on {', '.join(layer.hosts)}: "
+            "when a host dies, its commits must either wait or go on with fewer copies"
+        )
+        hint = (
+            "add a database host, or choose: `promises: {durability: protection}` waits, "
+            "and `promises: {durability: availability}` goes on"
+        )
+        yield Problem(("layers", layer.name), message, hint, on_key=True)
+    elif spec.site and len(layer.hosts) <= 1:
         message = f"site {spec.site.name} could never write: its commits would wait for a replica, but it has none"
-        yield Problem(("promises", "durability"), message, "give it three hosts, or set `durability: availability`")
+        yield Problem(("promises", "durability"), message, "give it three hosts, or remove `durability`")
+
+
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the durability, if the file leaves it to the default."""
+    if "promises.durability" in spec.implied and durability_of(spec, layer) is Durability.PROTECTION:
+        effect = "while no replica of the database runs, writes wait instead of going on with one copy"
+        yield NewDefault("a commit is always on two servers", effect, "promises.durability: availability")
 
 
 def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:
@@ -197,9 +233,8 @@ def _check_archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for name in PostgresOptions.of(layer).parameters:
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
             path = ("layers", layer.name, "parameters", name)
-            yield Problem(
-                path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or remove the backup layer"
-            )
+            message = f"{name} is set by Holdfast: the backups need WAL"
+            yield Problem(path, message, "remove it, or write `backup: false` under `layers`")
 
 
 def _check_managed(name: str) -> ParameterProblem | None:
@@ -245,7 +280,8 @@ def outage(context: Context, loss: Loss) -> Outage:
         return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead_count else NO_OUTAGE
     if spec.promises.durability is not Durability.PERFORMANCE and dead_count > options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "no replica is promoted, because it may lack the latest commits")
-    if spec.promises.durability is Durability.PROTECTION and len(loss.surviving_hosts) <= options.sync_replicas:
+    is_strict = durability_of(spec, context.layer) is Durability.PROTECTION
+    if is_strict and len(loss.surviving_hosts) <= options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "commits wait for a replica")
     lost_data = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
     return _outage(failover_s(spec, context.layer), "the database fails over", lost_data)
@@ -259,9 +295,8 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         message = "`durability: performance` acknowledges commits before a replica has them: a failover may lose some"
         if math.isfinite(promises.rpo_s):
             message += f", and nothing keeps that loss within the `rpo` of {promises.rpo_s:g} s"
-        yield Finding(message, "promises", "set `durability: availability`")
-    spare_replicas = len(layer.hosts) - 1 - options.sync_replicas
-    if promises.durability is Durability.PROTECTION and spare_replicas < 1:
+        yield Finding(message, "promises", "remove `durability`")
+    if durability_of(spec, layer) is Durability.PROTECTION and not _has_spare_replica(layer):
         message = "with `durability: protection` and no spare replica, losing any one database host stops all writes"
         yield Finding(message, ", ".join(layer.hosts), "add a database host, or set `durability: availability`")
     yield from parameter_risks(layer, options.parameters, options.extensions, options.version)

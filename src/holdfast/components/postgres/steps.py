@@ -1,13 +1,22 @@
 """The steps that give a running database member the parameters, roles and privileges of the cluster file."""
 
 from holdfast.components.postgres.names import api_url, own_names
+from holdfast.components.postgres.spec import durability_of
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, Part, Step
+from holdfast.model.promises import Durability
 
 
 def step_name_suffix(context: Context) -> str:
     """Return the suffix that distinguishes the step names of several database layers on one host."""
     return "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
+
+
+def stop_requiring_replicas(context: Context) -> tuple[str, ...]:
+    """Return the command that lets commits go on when the last replica leaves; () if they must wait for one."""
+    if durability_of(context.spec, context.layer) is Durability.PROTECTION:
+        return ()
+    return (*own_names(context).program("dynamic_config"), "relax")
 
 
 def configuration_steps(context: Context) -> tuple[Part, ...]:

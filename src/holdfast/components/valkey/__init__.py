@@ -4,7 +4,7 @@ from holdfast.components.valkey.build import build, data_folders, declare, place
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.inspection import inspections
 from holdfast.components.valkey.probes import irreplaceable_reason, probes, violations, watches
-from holdfast.components.valkey.spec import ValkeyOptions, check, outage, weaknesses
+from holdfast.components.valkey.spec import ValkeyOptions, check, new_defaults, outage, weaknesses
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -21,7 +21,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data_folders=data_folders, replicated=True),
-    rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, new_defaults=new_defaults, outage=outage),
     leading=Leading(
         roles=("primary",),
         switchover=switchover,

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 from holdfast.components.valkey.names import names_of
+from holdfast.components.valkey.readings import can_evict
 from holdfast.model.component import Context
 from holdfast.model.grouping import group_by_key
 from holdfast.model.inspection import Inspection, Observation, Stage, Strength, Suspect
@@ -82,7 +83,7 @@ def _find_refusals(
     # Writes may be too rare to raise the error counters between the two samples, so check the server's state too.
     # A full server can be slightly below its limit, because it frees the buffers of a refused write.
     is_full = 0 < NEARLY_FULL * int(info["maxmemory"]) <= int(info["used_memory"])
-    if is_full and info["maxmemory_policy"] == "noeviction" and "errorstat_OOM" in info and info["role"] == "master":
+    if is_full and not can_evict(info) and "errorstat_OOM" in info and info["role"] == "master":
         errors.add("OOM")
     if info["aof_last_write_status"] != "ok":
         errors.add("MISCONF")

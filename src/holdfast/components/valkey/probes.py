@@ -15,7 +15,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Return a probe for this host's server and one for its sentinel, each only if the host runs it."""
     host_name, names = context.host.name, names_of(context.layer)
     make_collector = partial(own_collector, __package__, settings_file=names.settings_file)
-    info_sections = ("replication", "persistence", "memory", "stats", "commandstats")
+    info_sections = ("replication", "persistence", "memory", "stats", "commandstats", "keyspace")
     info_collector = make_collector(port=names.port, query=("INFO", *info_sections))
     quorum_collector = make_collector(port=names.sentinel_port, query=("SENTINEL", "CKQUORUM", names.group))
     server = Probe("server", info_collector, read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)

@@ -1,6 +1,9 @@
 """Interpret the output of the cache's probes."""
 
+import re
+from collections.abc import Mapping
 from dataclasses import replace
+from urllib.parse import parse_qsl
 
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.progress import Progress
@@ -9,7 +12,7 @@ from holdfast.model.warnings import Code, by_code
 PRIMARY, REPLICA, SENTINEL_ROLE = "primary", "replica", "sentinel"
 # If a cache has received one of these commands, it probably holds a job queue. Cached pages and sessions use others.
 _QUEUE_COMMANDS = ("lpush", "rpush", "xadd", "zadd")
-# A cache without eviction gets a warning when it uses this fraction of maxmemory.
+# A cache that cannot evict gets a warning when it uses this fraction of maxmemory.
 _NEARLY_FULL_FRACTION = 0.9
 
 
@@ -60,12 +63,24 @@ def _eviction_warning(info: dict[str, str]) -> str:
 
 
 def _nearly_full_warning(info: dict[str, str]) -> str:
-    """Return a warning if a cache without eviction will soon refuse writes, else ""."""
+    """Return a warning if a cache that can evict little or nothing will soon refuse writes, else ""."""
     limit_bytes, used_bytes = int(info.get("maxmemory", "0")), int(info.get("used_memory", "0"))
     is_nearly_full = limit_bytes != 0 and used_bytes >= limit_bytes * _NEARLY_FULL_FRACTION
-    if info.get("maxmemory_policy") != "noeviction" or not is_nearly_full:
+    if not is_nearly_full or can_evict(info):
         return ""
-    return f"{used_bytes / limit_bytes:.0%} of `maxmemory` is in use and eviction is off: writes will fail at 100%"
+    share = f"{used_bytes / limit_bytes:.0%}"
+    return f"{share} of `maxmemory` is in use, mostly by keys that cannot be evicted: writes will fail at 100%"
+
+
+def can_evict(info: Mapping[str, str]) -> bool:
+    """Return whether the server's policy lets it evict a good part of its keys, given its ``INFO``."""
+    policy = info.get("maxmemory_policy", "")
+    if not policy.startswith("volatile"):
+        return policy != "noeviction"
+    # Each database has a line such as "db0:keys=5,expires=2,avg_ttl=0".
+    databases = [dict(parse_qsl(text, separator=",")) for name, text in info.items() if re.fullmatch(r"db\d+", name)]
+    keys, expiring_keys = (sum(int(database[count]) for database in databases) for count in ("keys", "expires"))
+    return expiring_keys > keys * (1 - _NEARLY_FULL_FRACTION)
 
 
 def _read_replica(info: dict[str, str]) -> Reading:

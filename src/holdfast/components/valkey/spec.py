@@ -9,6 +9,7 @@ from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
 from holdfast.model.fields import FieldError, size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import ApplicationOptions, Layer, Options, Problem, Spec
 
@@ -48,10 +49,11 @@ class ValkeyOptions(Options):
         description="Memory for data, such as 256mb or 2gb. If it is not set, it is derived from the memory of the "
         "cache's smallest host.",
     )
-    eviction: Literal["allkeys-lru", "volatile-lru", "noeviction"] = Field(
-        default="allkeys-lru",
-        description="What a full cache evicts. `allkeys-lru`: the least recently used keys. `volatile-lru`: the "
-        "same, but only keys with an expiry. `noeviction`: nothing; it refuses new data instead, which suits queues.",
+    eviction: Literal["volatile-lru", "allkeys-lru", "noeviction"] = Field(
+        default="volatile-lru",
+        description="What a full cache evicts. `volatile-lru`: the least recently used keys that have an expiry. "
+        "`allkeys-lru`: those without an expiry too, and so also queued jobs. `noeviction`: nothing. A cache that "
+        "has nothing left to evict refuses new data.",
     )
 
     def memory_bytes(self, _host: str) -> int:
@@ -82,6 +84,14 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         for other in other_caches
         if names_of(other).port == names_of(layer).port
     )
+
+
+def new_defaults(_spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the eviction policy, if the file leaves it to the default."""
+    if "eviction" not in layer.options.model_fields_set:
+        name = layer.name_in_file
+        effect = "queued jobs are safe, but once keys without an expiry fill it, it refuses new data"
+        yield NewDefault(f"{name} evicts only keys that expire", effect, f"layers.{name}.eviction: {EVICT_ANY_KEY}")
 
 
 def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -123,7 +133,7 @@ def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if any(ValkeyOptions.of(cache).eviction != EVICT_ANY_KEY for cache in spec.caches_of(app)):
         return ()
     description = f"{layer.name_in_file} may evict any key when it is full, including jobs queued for {app.name}"
-    remedy = "keep jobs in the database, or in a cache of their own: `queue: {kind: cache, eviction: noeviction}`"
+    remedy = "remove `eviction`, or give the jobs a cache of their own: `queue: {kind: cache, eviction: noeviction}`"
     return (Finding(description, f"layers.{layer.name_in_file}.eviction", remedy),)
 
 

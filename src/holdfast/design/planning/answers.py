@@ -225,9 +225,19 @@ class Answers:
         return tuple(dict.fromkeys(app.database for app in self.apps if app.database.engine))
 
     @property
+    def mysql_app_count(self) -> int:
+        """The number of applications that use MySQL, the only engine that cannot isolate them in one layer."""
+        return sum(app.count for app in self.apps if app.database is MYSQL)
+
+    @property
     def shares_mysql(self) -> bool:
-        """Whether several applications share MySQL, the only engine that cannot isolate them."""
-        return sum(app.count for app in self.apps if app.database is MYSQL) > 1
+        """Whether several applications share one layer of MySQL, which they do only if the user allows it."""
+        return self.mysql_app_count > 1 and self.trust == "yes"
+
+    @property
+    def extra_mysql_layers(self) -> int:
+        """The number of MySQL layers beyond the first."""
+        return 0 if self.shares_mysql else max(0, self.mysql_app_count - 1)
 
     @property
     def fits_web_host(self) -> bool:

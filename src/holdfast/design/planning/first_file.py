@@ -1,10 +1,11 @@
 """Generate an initial cluster file, with comments for first-time users."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Network
+from itertools import chain, count
 from string import ascii_lowercase
 
 from holdfast.design.errors import SpecError
@@ -13,11 +14,11 @@ from holdfast.design.planning.answers import Answers, App, Hosting, Loss, Second
 from holdfast.design.planning.proposal import ServerGroup
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import MAX_PLANNED_CONNECTIONS, connections_needed, estimate_load
-from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
+from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP, Database
 from holdfast.design.planning.units import DAY_S, slugify
 from holdfast.design.tunnel import is_public
 from holdfast.model.errors import UsageError
-from holdfast.model.promises import Durability
+from holdfast.model.first_layers import port_slot_of
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
@@ -132,13 +133,10 @@ def first_file(
     ``layers`` is the text of all layers but the edge. By default they follow from the answers.
     ``edge_options`` are further options of the edge, each as "key: value".
     """
-    load, host_count = estimate_load(answers), len(servers.hosts)
-    needs_second_copy = answers.loss is Loss.NEVER and host_count > 1
-    # The first database layer must be called "database", because drills measure the layer of that name.
-    databases = {
-        database: "database" if index == 0 else slugify(database.name)
-        for index, database in enumerate(answers.databases)
-    }
+    load = estimate_load(answers)
+    apps = app_folders(answers)
+    database_by_app = _name_database_layers(answers, apps)
+    databases = {layer: apps[folder].database for folder, layer in database_by_app.items()}
     placement = place_layers(servers, bool(databases))
     text = render(
         __package__,
@@ -148,7 +146,8 @@ def first_file(
         answers=answers,
         planned=answers is not DEFAULT_ANSWERS,
         sizes=sizes,
-        apps=app_folders(answers),
+        apps=apps,
+        database_by_app=database_by_app,
         databases=databases,
         caches=sorted({cache for app in answers.apps for cache in answers.caches(app)}),
         layers=layers,
@@ -160,10 +159,35 @@ def first_file(
         logs={"days": round(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
         standby_vip=f", vip: {_LAB_STANDBY_PREFIX}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,
-        # Waiting for a replica costs so little that the durability "performance" is never planned.
-        durability=Durability.PROTECTION if needs_second_copy else Durability.AVAILABILITY,
+        # Unlike the default, an explicit `protection` also holds at a standby site of one server.
+        needs_second_copy=answers.loss is Loss.NEVER and len(servers.hosts) > 1,
     )
     return _resolve_layer_clashes(text) if answers.app_count > 1 else text
+
+
+def _name_database_layers(answers: Answers, apps: Mapping[str, App]) -> dict[str, str]:
+    """Return the name of each application's database layer, by the application's folder."""
+    first_layers: dict[Database, str] = {}
+    layers: dict[str, str] = {}
+    for folder, app in apps.items():
+        if not app.database.engine:
+            continue
+        if app.database not in first_layers:
+            # The first layer must be called "database", because drills measure the layer of that name.
+            name = name_database_layer(slugify(app.database.name), layers.values()) if layers else "database"
+            first_layers[app.database] = layers[folder] = name
+        elif app.database is MYSQL and not answers.shares_mysql:
+            layers[folder] = name_database_layer(f"{folder[:18]}-db", layers.values())
+        else:
+            layers[folder] = first_layers[app.database]
+    return layers
+
+
+def name_database_layer(name: str, other_layers: Iterable[str]) -> str:
+    """Return ``name``, with a number appended if one of the other database layers would have the same ports."""
+    taken_slots = set(map(port_slot_of, other_layers))
+    candidates = chain((name,), (f"{name}{number}" for number in count(2)))
+    return next(candidate for candidate in candidates if port_slot_of(candidate) not in taken_slots)
 
 
 def _resolve_layer_clashes(text: str) -> str:

@@ -41,7 +41,7 @@ QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
     "database": Question("Which database, not counting caches? Name one, or one per application.", menu=DATABASES),
     "trust": Question(
-        "May applications share MySQL? If one is hacked, all their data is exposed.", "yes", menu=_TRUST_MENU
+        "May applications share MySQL? If one is hacked, all their data is exposed.", "no", menu=_TRUST_MENU
     ),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),

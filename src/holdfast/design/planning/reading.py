@@ -247,7 +247,7 @@ def is_relevant(answers: Answers, key: str) -> bool:
     """Return whether a question affects the plan, given the other answers."""
     return {
         "database": not all(app.software.has_fixed_needs for app in answers.apps),
-        "trust": answers.shares_mysql,
+        "trust": answers.mysql_app_count > 1,
         "data": bool(answers.databases),
         "data_growth": bool(answers.databases),
         "uploads_growth": answers.uploads_gb > 0,

@@ -124,6 +124,7 @@ def size_servers(
             busy_cpus += database_cpus
             cache_gb = min(HOT_DATA_SHARE * load.data_gb, MAX_HOT_GB)
             memory_gb += max(cache_gb, IDLE_MEMORY_GB * len(answers.databases))
+            memory_gb += IDLE_MEMORY_GB * answers.extra_mysql_layers
         used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
         disk_gb = max(MIN_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
         min_cpus = busy_cpus + IDLE_PROCESSORS

@@ -28,9 +28,9 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     hosting_advice = "Use a managed platform, or the vendor's hosted version."
     if answers.fits_web_host:
         hosting_advice = "Use shared hosting for a small site, or managed hosting for a shop or a busy site."
-    if answers.shares_mysql and answers.trust == "no":
-        advice = "Answer `-a trust=yes`, then give each application its own database layer in the cluster file."
-        yield Refusal("trust", "it cannot isolate applications that share MySQL from each other", advice)
+    if answers.extra_mysql_layers and answers.second_place is SecondPlace.STANDBY:
+        advice = "Let the applications share MySQL (`-a trust=yes`), or give each of them a cluster of its own."
+        yield Refusal("trust", "it cannot isolate applications with MySQL if there is a second site", advice)
     if answers.staff is Staff.NOBODY:
         reason = "somebody must read alerts and replace dead servers, and you have nobody"
         yield Refusal("staff", reason, f"{hosting_advice} Or hire an agency (`-a staff=agency`).")

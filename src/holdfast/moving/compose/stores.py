@@ -27,6 +27,7 @@ class Engine:
     - ``programs``: a pattern for the image names of such services.
     - ``variable_words``: a pattern for the words in the names of variables that describe a connection to them.
     - ``data_folder``: a service that mounts this folder is recognised even if its image has another name.
+    - ``isolates_clients``: whether applications can share a layer without having to trust each other.
     """
 
     name: str
@@ -36,6 +37,7 @@ class Engine:
     programs: str
     variable_words: str
     data_folder: str = ""
+    isolates_clients: bool = True
 
 
 _POSTGRES = Engine(
@@ -55,6 +57,7 @@ _MARIADB = Engine(
     programs="mariadb|mysql(-server)?|percona(-server)?",
     variable_words="DB|DATABASE|DATASOURCE|SQL",
     data_folder="/var/lib/mysql",
+    isolates_clients=False,
 )
 _VALKEY = Engine(
     name="valkey",
@@ -124,7 +127,7 @@ def _find_engine(service: Service) -> Engine | None:
     return None
 
 
-def store_options(store: Store, client_count: int, report: Report) -> dict[str, Any]:
+def store_options(store: Store, report: Report) -> dict[str, Any]:
     """Return the options of the layer that replaces a store, and report the differences."""
     service, engine = store.service, store.engine
     options: dict[str, Any] = {"kind": engine.kind, "engine": engine.name}
@@ -141,8 +144,6 @@ def store_options(store: Store, client_count: int, report: Report) -> dict[str, 
         options["eviction"] = "noeviction"
     if engine is _MARIADB and not service.program.startswith("mariadb"):
         report.add(f"{service.name}.image", "MariaDB is not MySQL: check that the application supports it")
-    if engine is _MARIADB and client_count > 1:
-        options["mutual_trust"] = True
     if extensions := [
         name for pattern, name in _EXTENSIONS_BY_IMAGE_PATTERN.items() if re.search(pattern, service.image)
     ]:

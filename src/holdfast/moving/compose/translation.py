@@ -12,6 +12,7 @@ from pathlib import Path
 
 from holdfast.components import registry
 from holdfast.design.plain_secrets import has_secret
+from holdfast.design.planning.first_file import name_database_layer
 from holdfast.design.planning.units import slugify
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import IMAGE_VARIABLE
@@ -89,8 +90,19 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
         name: {key: value for key, value in options.items() if value or key.endswith("_tls")}
         for name, options in layers.items()
     }
-    layers |= {store.layer: store_options(store, len(clients[store]), report) for store in stores}
+    layers |= {store.layer: store_options(store, report) for store in stores}
+    for store in stores:
+        if not store.engine.isolates_clients:
+            _give_own_databases(layers, store, clients[store][1:])
     return Translation(layers, project.files, secret_commands, report)
+
+
+def _give_own_databases(layers: dict[str, Options], store: Store, apps: Sequence[Application]) -> None:
+    """Give each of ``apps`` a copy of the store's layer, so that a hacked application cannot read the others."""
+    for app in apps:
+        database_layers = [name for name, options in layers.items() if options["kind"] == "database"]
+        name = name_database_layer(f"{app.layer[:18]}-db", database_layers)
+        layers[name], layers[app.layer]["database"] = dict(layers[store.layer]), name
 
 
 def _name_layers(apps: Sequence[Application]) -> None:

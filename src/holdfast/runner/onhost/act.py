@@ -45,7 +45,7 @@ def answer(request: Data) -> Data:
     """
     release_reserve_if_full()
     ledger = read_ledger()
-    for name in ("vault", "design", "version"):
+    for name in ("vault", "design", "design_version", "version"):
         ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
     remove_obsolete(ledger, request["remove"], request["stop"])

@@ -4,6 +4,7 @@ Usage: postgres-tool dynamic_config FACTS VERB …, with one of these verbs:
 
 configure FILES  merges FILES and stores the result in the dcs; a pause that an operator has set is kept
 restart FILE     restarts PostgreSQL if a changed parameter requires it; FILE has the parameters that need a restart
+relax            lets commits go on without a replica
 """
 
 import json
@@ -28,6 +29,8 @@ from .postmaster import extract_fatal_errors
 # - ROLLBACK_KEY holds the previous configuration for a rollback. Patroni ignores it.
 # - STANDBY_KEY names the server that a standby site follows (see `site.py`). Removing it promotes that site.
 PAUSE_KEY, ROLLBACK_KEY, STANDBY_KEY = "pause", "former", "standby_cluster"
+# While this is set, a commit waits for a replica even if there is none.
+STRICT_KEY = "synchronous_mode_strict"
 # The timeout for all waits in `configure` together.
 CONFIGURE_TIMEOUT_S = 170.0
 # If a member is still being cloned or restored after this time, this program exits with EX_TEMPFAIL. `apply` then
@@ -83,6 +86,8 @@ def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
         )
 
     try:
+        if config.get(STRICT_KEY):
+            wait("a replica to stream, so that commits can wait for one", lambda: can_require_replica(api))
         # On the first apply there is no configuration to change until the bootstrap has ended.
         wait("the dcs to accept the configuration", lambda: try_store_config(api, config))
         wait("PostgreSQL to run here, and the cluster to have a leader", lambda: is_up(api))
@@ -93,6 +98,13 @@ def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
         Path(facts.bootstrap_file).unlink()
     # Patroni reports which parameters need a restart only after it has read the change.
     time.sleep(PROPAGATION_DELAY_S)
+
+
+def can_require_replica(api: PatroniApi) -> bool:
+    """Return whether strict mode is on already, or can begin without blocking commits while a replica is cloned."""
+    if api.try_get("/config").get(STRICT_KEY):
+        return True
+    return any(member["state"] == "streaming" for member in list_members(api))
 
 
 def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: float) -> bool:
@@ -232,13 +244,15 @@ def read_start_errors(facts: MemberFacts, started_at: float) -> str:
 
 
 def main(facts_path: str, verb: str, *files: str) -> None:
-    """Run `configure` or `restart`, as ``verb`` says."""
+    """Do what ``verb`` says."""
     facts = read_facts(facts_path)
     api = PatroniApi(facts.url, facts.tls)
     if verb == "configure":
         configure(facts, api, *files)
     elif verb == "restart":
         restart(facts, api, *files)
+    elif verb == "relax":
+        api.request("/config", "PATCH", {STRICT_KEY: False})
     else:
         sys.exit(__doc__)
 

@@ -41,16 +41,12 @@ etcd3:
 bootstrap:
   # Applies until dynamic.json is stored, right after the first start. (Patroni accepts synchronous_mode quorum, but
   # --validate-config of 4.0 accepts only on and off here.)
-  dcs: {"failsafe_mode": true, "loop_wait": 1, "maximum_lag_on_failover": 1048576, "postgresql": {"parameters": {"checkpoint_completion_target": "0.9", "checkpoint_timeout": "5min", "client_connection_check_interval": "5s", "effective_cache_size": "1GB", "hot_standby": "on", "hot_standby_feedback": "on", "idle_in_transaction_session_timeout": "10min", "log_destination": "stderr", "log_line_prefix": "[%p] %q%u@%d %h ", "log_lock_waits": "on", "log_timezone": "UTC", "logging_collector": "off", "max_connections": "200", "max_replication_slots": "16", "max_slot_wal_keep_size": "1GB", "max_standby_archive_delay": "3s", "max_standby_streaming_delay": "3s", "max_wal_senders": "16", "max_wal_size": "2GB", "password_encryption": "scram-sha-256", "random_page_cost": "1.1", "shared_buffers": "256MB", "ssl": "on", "ssl_cert_file": "/etc/patroni/tls/host.crt", "ssl_key_file": "/etc/patroni/tls/host.key", "ssl_min_protocol_version": "TLSv1.2", "tcp_keepalives_count": "3", "tcp_keepalives_idle": "5", "tcp_keepalives_interval": "3", "tcp_user_timeout": "10s", "temp_file_limit": "5GB", "timezone": "UTC", "unix_socket_directories": "/var/run/postgresql", "wal_keep_size": "512MB", "wal_level": "replica", "wal_log_hints": "on", "wal_receiver_status_interval": "1s", "wal_receiver_timeout": "5s", "wal_retrieve_retry_interval": "1s", "wal_sender_timeout": "5s"}, "remove_data_directory_on_diverged_timelines": false, "remove_data_directory_on_rewind_failure": false, "use_pg_rewind": true, "use_slots": true}, "primary_start_timeout": 0, "primary_stop_timeout": 10, "retry_timeout": 5, "synchronous_mode": true, "synchronous_mode_strict": false, "synchronous_node_count": 1, "ttl": 20}
-  initdb:
-  - encoding=UTF8
-  - locale-provider=builtin
-  - builtin-locale=C.UTF-8
-  - locale=C.UTF-8
-  - data-checksums
-  - wal-segsize=2
-  - auth-local=peer
-  - auth-host=scram-sha-256
+  dcs: {"failsafe_mode": true, "loop_wait": 1, "maximum_lag_on_failover": 1048576, "postgresql": {"parameters": {"archive_command": "/usr/local/lib/holdfast/pgbackrest-push %p", "archive_mode": "on", "archive_timeout": "30s", "checkpoint_completion_target": "0.9", "checkpoint_timeout": "5min", "client_connection_check_interval": "5s", "effective_cache_size": "1GB", "hot_standby": "on", "hot_standby_feedback": "on", "idle_in_transaction_session_timeout": "10min", "log_destination": "stderr", "log_line_prefix": "[%p] %q%u@%d %h ", "log_lock_waits": "on", "log_timezone": "UTC", "logging_collector": "off", "max_connections": "200", "max_replication_slots": "16", "max_slot_wal_keep_size": "1GB", "max_standby_archive_delay": "3s", "max_standby_streaming_delay": "3s", "max_wal_senders": "16", "max_wal_size": "2GB", "password_encryption": "scram-sha-256", "random_page_cost": "1.1", "shared_buffers": "256MB", "ssl": "on", "ssl_cert_file": "/etc/patroni/tls/host.crt", "ssl_key_file": "/etc/patroni/tls/host.key", "ssl_min_protocol_version": "TLSv1.2", "tcp_keepalives_count": "3", "tcp_keepalives_idle": "5", "tcp_keepalives_interval": "3", "tcp_user_timeout": "10s", "temp_file_limit": "5GB", "timezone": "UTC", "unix_socket_directories": "/var/run/postgresql", "wal_keep_size": "512MB", "wal_level": "replica", "wal_log_hints": "on", "wal_receiver_status_interval": "1s", "wal_receiver_timeout": "5s", "wal_retrieve_retry_interval": "1s", "wal_sender_timeout": "5s"}, "recovery_conf": {"restore_command": "/usr/local/lib/holdfast/pgbackrest-fetch %f %p"}, "remove_data_directory_on_diverged_timelines": false, "remove_data_directory_on_rewind_failure": false, "use_pg_rewind": true, "use_slots": true}, "primary_start_timeout": 0, "primary_stop_timeout": 10, "retry_timeout": 5, "synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 1, "ttl": 20}
+  # If all servers are new, restore the latest backup. Without any backup, create an empty database.
+  method: archive
+  archive:
+    command: /usr/local/lib/holdfast/postgres-tool bootstrap /etc/patroni/facts.json --encoding=UTF8 --locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C.UTF-8 --data-checksums --wal-segsize=2 --auth-local=peer --auth-host=scram-sha-256
+    no_params: true
 
 postgresql:
   listen: 10.77.0.11:5432
