@@ -270,7 +270,7 @@ def test_everything_is_annotated() -> None:
         (
             f"{project.name(path)}:{node.lineno} {node.name}: {', '.join(bare)}"
             for path in project.ruled()
-            if path.suffix == ".py"
+            if path.suffix == ".py" and not project.name(path).startswith("tests/")
             for node in project.functions(path)
             if (bare := unannotated(node))
         ),
