@@ -344,7 +344,8 @@ def test_mysql_json_is_refused_and_its_other_traps_are_handled(live: Import) -> 
     live.on_old("CREATE TABLE docs (id INT PRIMARY KEY, doc JSON, word TEXT COLLATE utf8mb4_ja_0900_as_cs)")
     assert "JSON columns: docs.doc" in live.refusals()
     live.on_old("ALTER TABLE docs MODIFY doc LONGTEXT")
-    assert "utf8mb4_ja_0900_as_cs" in live.examine().warnings[-1].problem
+    assert "utf8mb4_ja_0900_as_cs" in live.refusals()
+    live.on_old("ALTER TABLE docs MODIFY word TEXT COLLATE utf8mb4_0900_as_cs")
     with with_settings(live.old, "gtid_mode=ON\nenforce_gtid_consistency=ON\nbinlog_transaction_compression=ON"):
         live.start("CREATE VIEW words AS SELECT word FROM docs", "CREATE PROCEDURE nothing() SELECT 1")
         live.on_old("INSERT INTO docs VALUES (1, '{}', '語')")

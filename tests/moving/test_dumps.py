@@ -86,15 +86,18 @@ COMMIT;
 UNLOCK TABLES;
 GRANT ALL ON *.* TO `root`@`localhost`;
 """
-    assert run_of(MysqlTranslation(), HEAD + text + END) == ["/*!40101 SET NAMES utf8mb4 */"]
+    assert run_of(MysqlTranslation(), HEAD + text + END) == [
+        "/*!40101 SET NAMES utf8mb4 */",
+        "ALTER DATABASE COLLATE utf8mb4_general_ci",
+    ]
 
 
 @pytest.mark.parametrize(
     ("written", "run"),
     [
-        ("SET AUTOCOMMIT = 0", "SET AUTOCOMMIT=1"),
+        ("SET AUTOCOMMIT = 0", "SET AUTOCOMMIT = 1"),
         ("SET @OLD_AUTOCOMMIT=@@AUTOCOMMIT, @@AUTOCOMMIT=0", "SET @OLD_AUTOCOMMIT=@@AUTOCOMMIT, @@AUTOCOMMIT=1"),
-        ("SET foreign_key_checks=0, SESSION autocommit = OFF", "SET foreign_key_checks=0, SESSION AUTOCOMMIT=1"),
+        ("SET foreign_key_checks=0, SESSION autocommit = OFF", "SET foreign_key_checks=0, SESSION autocommit = 1"),
     ],
 )
 def test_a_dump_cannot_turn_autocommit_off(written: str, run: str) -> None:
@@ -146,12 +149,6 @@ ALTER TABLE `a`\n  MODIFY `id` int(11) NOT NULL AUTO_INCREMENT, AUTO_INCREMENT=3
     assert [*translation.contents.changes.values()] == [{"b": None}]
 
 
-def test_sorting_that_mariadb_lacks_is_translated() -> None:
-    text = b"CREATE TABLE `a` (`x` int PRIMARY KEY) COLLATE=utf8mb4_ru_0900_ai_ci;\n"
-    (made,) = run_of(MysqlTranslation(), text + END)
-    assert made.endswith("COLLATE=utf8mb4_0900_ai_ci")
-
-
 @pytest.mark.parametrize(
     ("text", "why"),
     [
@@ -172,11 +169,12 @@ def test_tables_take_their_place_at_once_and_code_is_made_there() -> None:
     text += b"CREATE VIEW `v` AS SELECT 1;\n" + END
     asked, in_place = held(mysql.load_into_database(pieces(text), "app-import", replace=True), {})
     assert asked[:3] == ["DROP DATABASE `app-import`", "CREATE DATABASE `app-import`", "USE `app-import`"]
-    assert "START TRANSACTION; INSERT INTO a VALUES (1); INSERT INTO a VALUES (2); COMMIT" in asked
+    inserts = "INSERT INTO a VALUES (1); SHOW WARNINGS; INSERT INTO a VALUES (2); SHOW WARNINGS"
+    assert f"START TRANSACTION; {inserts}; COMMIT" in asked
     asked, _ = held(in_place, {b"SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <>": (("a",),)})
     assert "RENAME TABLE `app`.`a` TO `app-replaced`.`a`, `app-import`.`a` TO `app`.`a`" in asked
     assert not [each for each in asked if each.startswith("DROP TABLE")]
-    assert asked[-5:] == ["USE `app`", "SET a = 1", "CREATE VIEW `v` AS SELECT 1", CLEANED, OLD_CLEANED]
+    assert asked[-5:] == ["SET sql_mode = DEFAULT", "SET a = 1", "CREATE VIEW `v` AS SELECT 1", CLEANED, OLD_CLEANED]
 
 
 # PostgreSQL

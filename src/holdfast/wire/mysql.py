@@ -62,16 +62,21 @@ class _Session:
         return Rows(rows, tag=statement.split()[0])
 
     async def run_script(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements verbatim; see `BulkSession.run_script`. This protocol does not support ``data``."""
+        """Run statements verbatim; see `BulkSession.run_script`.
+
+        The result has the rows of all statements. This protocol does not support ``data``.
+        """
         import aiomysql
 
         assert data is None
         try:
             # No cursor is used, because a cursor would ask for warnings after each statement and print them.
             await self._connection.query(text)
+            rows = list(self._connection._result.rows or ())
             while self._connection._result.has_next:
                 await self._connection.next_result()
-            return Rows(tuple(self._connection._result.rows or ()))
+                rows += self._connection._result.rows or ()
+            return Rows(tuple(rows))
         except (aiomysql.Error, OSError, EOFError, RuntimeError) as error:
             raise translate_error(error) from error
 

@@ -18,7 +18,7 @@ _CONTENT = re.compile(rb"CREATE\s+TABLE|INSERT|REPLACE", re.IGNORECASE)
 # A dump saves session settings in @OLD_* variables at its start, and restores them at its end. AUTOCOMMIT is ignored,
 # because it is saved and restored around each table.
 _SAVED = re.compile(rb"@OLD_(?!AUTOCOMMIT)(\w+)\s*=")
-_RESTORED = re.compile(rb"=\s*(?:IFNULL\()?@OLD_(\w+)")
+_RESTORED = re.compile(rb"=\s*(?:IF(?:NULL)?\()?@OLD_(\w+)")
 # phpMyAdmin writes this in place of a damaged table, and then ends the dump normally.
 _UNREADABLE = re.compile(rb"(?:--|#) Error reading (?:data|structure) for table ")
 

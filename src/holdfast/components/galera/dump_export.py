@@ -13,7 +13,7 @@ from holdfast.model.dump import DumpError
 # --max-allowed-packet is raised because by default mariadb-dump refuses large rows that the server accepts.
 DUMP_OPTIONS = (
     *("--single-transaction", "--routines", "--events", "--hex-blob", "--skip-add-locks"),
-    *("--max-allowed-packet=1G", "--"),
+    *("--dump-history", "--max-allowed-packet=1G", "--"),
 )
 
 # Strings, quoted names and comments: clients do not look for commands or delimiters in them.

@@ -1,85 +1,47 @@
 """Select the statements of a MySQL dump to load, and rewrite them for a MariaDB cluster."""
 
 import re
-from collections import Counter
-from collections.abc import Iterable, Iterator
-from functools import partial
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import takewhile
 
 from holdfast.components.galera.dump_end import EndCheck
+from holdfast.components.galera.dump_tables import ROW_ID_COLUMN, Table, TableRewriter, pin_collation
 from holdfast.components.galera.dump_text import STRING, extract_strings, replace_strings, split_statements
-from holdfast.model.dump import DumpContents, DumpError, EditText, FitsColumn, Statement
+from holdfast.components.galera.sql_tokens import (
+    COMMENT,
+    DEFAULT_QUOTING,
+    VARIABLE,
+    Quoting,
+    Sql,
+    Token,
+    find_option,
+    list_words,
+    split_clauses,
+    tokenize,
+)
+from holdfast.model.dump import DumpContents, DumpError, EditText, Statement
 
-# Galera identifies rows by primary key, so a table without one gets this column. SELECT * does not show it.
-ROW_ID_COLUMN = "holdfast_row"
 SERVER_COLLATION = "utf8mb4_uca1400_ai_ci"
-_ROW_ID_DEFINITION = f"`{ROW_ID_COLUMN}` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY, ".encode()
-_DROP_ROW_ID = f"DROP COLUMN `{ROW_ID_COLUMN}`, ".encode()
-
-_TABLE = rb"(?:`(?P<quoted>[^`]+)`|(?P<bare>[\w$]+))"
-_INSERT = re.compile(rb"\s*(?:INSERT|REPLACE)\s+(?:\w+\s+)*?INTO\s+" + _TABLE, re.IGNORECASE)
-_CREATE = re.compile(rb"CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _TABLE + rb"\s*\(", re.IGNORECASE)
-_ALTER = re.compile(rb"ALTER\s+TABLE\s+" + _TABLE + rb"\s*", re.IGNORECASE)
-_DROP = re.compile(rb"DROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?" + _TABLE, re.IGNORECASE)
-_VIEW = re.compile(rb"\bVIEW\s+" + _TABLE, re.IGNORECASE)
-_USE = re.compile(rb"(?:USE|CREATE\s+(?:DATABASE|SCHEMA)(?:\W+IF\s+NOT\s+EXISTS\W+)?)[\s*/]*" + _TABLE, re.IGNORECASE)
-_STRING = re.compile(STRING, re.DOTALL)
-_BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
-_PRIMARY_KEY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
-_AUTO_INCREMENT_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
-# Matches the first column of a key. InnoDB allows AUTO_INCREMENT only on such a column. MyISAM also allows it on a
-# later column of a key, and then counts separately for each value of the earlier columns.
-_FIRST_KEY_COLUMN = re.compile(
-    rb"(?<!FOREIGN )\b(?:KEY|INDEX|UNIQUE)\b\s*(?:`[^`]*`\s*)?(?:USING \w+\s*)?\(\s*`([^`]+)`", re.IGNORECASE
-)
-_INLINE_KEY_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b", re.IGNORECASE)
-_COLUMN = re.compile(rb"(?:^|,)\s*`([^`]+)`\s+(\w+)(?:\((\d+))?")
-_COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
-_MAX_BYTES_BY_TYPE = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
-_TOGGLE_KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
-
-# The following clauses are removed before a statement is classified by its first two words.
-_ACCOUNT_PART = rb"(?:`[^`]*`|'[^']*'|[\w.%-]+)"
-_DEFINER = re.compile(rb"\bDEFINER\s*=\s*" + _ACCOUNT_PART + rb"(?:\s*@\s*" + _ACCOUNT_PART + rb")?", re.IGNORECASE)
-_MODIFIERS = re.compile(
-    rb"/\*M?!\d*|\*/|\bALGORITHM\s*=\s*\w+|\bSQL\s+SECURITY\s+\w+|\bOR\s+REPLACE\b|\bAGGREGATE\b|\bTEMPORARY\b",
-    re.IGNORECASE,
-)
 # A dump is loaded into a temporary database, and its tables are then moved to the application's database
 # (`dump_loading.py`). Objects of these types do not move with the tables, so they are created again afterwards.
 CODE_OBJECT_TYPES = {"VIEW", "TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"}
+# The first word of each clause that may precede a statement's object type, and the clause's number of tokens. The
+# variable is a definer's host, and the parenthesis follows CURRENT_USER.
+_MODIFIERS = {"OR": 2, "ALGORITHM": 3, "SQL": 3, "AGGREGATE": 1, "TEMPORARY": 1, "DEFINER": 3, VARIABLE: 1, "(": 2}
+_INSERT_MODIFIERS = {"LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO"}
+# These numbers of tokens reach a statement's object type, and the table of an INSERT.
+_HEAD_TOKENS, _INSERT_HEAD_TOKENS = 20, 8
 # Statements about privileges or the whole server.
-_SERVER_VERBS = {
-    "GRANT",
-    "REVOKE",
-    "FLUSH",
-    "CHANGE",
-    "START",
-    "STOP",
-    "RESET",
-    "PURGE",
-    "INSTALL",
-    "UNINSTALL",
-    "KILL",
-}
-_SESSION_VERBS = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
-_SERVER_SETTING = re.compile(rb"\b(?:GLOBAL|PERSIST|PERSIST_ONLY|GTID_\w+|SQL_LOG_BIN|WSREP_\w+)\b", re.IGNORECASE)
-# A dump must not turn autocommit off: its transactions could exceed Galera's limit of 2 GB. The loader groups the
-# inserts into smaller transactions itself.
-_AUTOCOMMIT = re.compile(rb"\bAUTOCOMMIT\s*:?=\s*(?:@?\w+|'OFF')", re.IGNORECASE)
-
-_TABLE_OPTIONS = re.compile(
-    rb"(?P<kept>" + STRING + rb"|`[^`]*`)"
-    rb"|\b(?:ENGINE|TYPE)\s*=\s*(?P<engine>\w+)"
-    rb"|\b(?:ROW_FORMAT|KEY_BLOCK_SIZE)\s*=\s*\w+"
-    rb"|\b(?:TABLESPACE|(?:DATA|INDEX)\s+DIRECTORY)\s*=?\s*(?:`[^`]*`|'[^']*')",
-    re.IGNORECASE | re.DOTALL,
-)
-# Language-specific collations that MySQL 8 has and MariaDB 11.8 lacks. A language-neutral collation replaces them.
-_MYSQL_ONLY_COLLATION = re.compile(
-    rb"\butf8mb4_(?:bg|bs|gl|ja|mn_cyrl|nb|nn|ru|sr_latn|zh)_0900_(ai_ci|as_cs)(?:_ks)?\b", re.IGNORECASE
-)
-
-_TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
+_SERVER_VERBS = {"GRANT", "REVOKE", "FLUSH", "CHANGE", "START", "STOP", "RESET", "PURGE", "INSTALL", "UNINSTALL"}
+_TRANSACTION_STARTS = ("START TRANSACTION", "BEGIN ", "BEGIN WORK")
+_SERVER_SETTINGS = ("global.", "persist.", "persist_only.", "gtid_", "sql_log_bin", "wsrep_")
+# The settings that decide how the server reads the statements after them.
+_READING_SETTINGS = {"names", "character_set_client", "collation_connection", "sql_mode", "time_zone"}
+# In these character sets, the second byte of a character may be that of a backslash or a backtick.
+_AMBIGUOUS_CHARSETS = {"big5", "cp932", "gb18030", "gbk", "sjis"}
+_BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
+# The comment in which mysqldump, or phpMyAdmin in any language, names the database.
+_DATABASE_COMMENT = re.compile(rb"-- (?:Host: .* Database: (\S+)|[^`:]+: `([^`]+)`)")
 # A comment that begins with /*!99997 is ignored by some members, and executed by others. No genuine dump has one.
 _AMBIGUOUS_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
 
@@ -89,29 +51,73 @@ def format_default_collation(collation: str) -> str:
     return f"{collation.partition('_')[0]}={collation}"
 
 
-def matched_name(match: re.Match[bytes]) -> str:
-    """Return the quoted or bare name that a pattern matched."""
-    return (match["quoted"] or match["bare"]).decode(errors="replace")
+def classify_statement(text: bytes) -> tuple[str, str]:
+    """Return a statement's verb and object type: its first two words apart from modifiers, in upper case."""
+    sql = Sql(text, limit=_HEAD_TOKENS)
+    return sql[0].word, sql[_find_object_type(sql)].word
 
 
-def count_insert_rows(insert: bytes) -> int:
-    """Return the number of rows in an INSERT statement."""
-    return len(_BETWEEN_ROWS.findall(_STRING.sub(b"", insert))) + 1
+def _find_object_type(sql: Sql) -> int:
+    index = 1
+    while sql[index].word in _MODIFIERS:
+        index += _MODIFIERS[sql[index].word]
+    return index
 
 
-def _fits_column(column_type: bytes, width: bytes, text: bytes) -> bool:
-    size = len(text.decode(errors="surrogateescape")) if column_type.endswith(b"char") else len(text)
-    return size <= int(width or _MAX_BYTES_BY_TYPE.get(column_type, size))
+def _find_name(sql: Sql, index: int) -> int:
+    """Return the index of the name that follows ``index``, past IF NOT EXISTS and past the name of a database."""
+    index += 1
+    while sql[index].word in ("IF", "NOT", "EXISTS", *_INSERT_MODIFIERS):
+        index += 1
+    return index + 2 if sql[index + 1].word == "." else index
+
+
+def is_plain_insert(text: bytes) -> bool:
+    """Return whether a statement begins with INSERT or REPLACE. Most do, and this is faster than reading tokens."""
+    return text[:7].upper().startswith((b"INSERT", b"REPLACE"))
+
+
+def find_insert_table(text: bytes, quoting: Quoting = DEFAULT_QUOTING) -> Token | None:
+    """Return the name of the table that a statement inserts into, or None for any other statement."""
+    sql = Sql(text, quoting, _INSERT_HEAD_TOKENS)
+    return sql[_find_name(sql, 0)] if sql[0].word in ("INSERT", "REPLACE") else None
+
+
+def count_insert_rows(rows: bytes, quoting: Quoting) -> int:
+    """Return the number of rows in the rest of an INSERT statement. Reading each token would be too slow."""
+    return len(_BETWEEN_ROWS.findall(re.sub(quoting.pattern + b"|" + COMMENT, b"", rows, flags=re.DOTALL))) + 1
 
 
 def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes]:
     """Yield the string values in the rows of a table. Raises DumpError."""
-    for statement in split_statements(chunks):
-        if (match := _INSERT.match(statement.text)) and matched_name(match) == table:
+    for statement in DumpTranslator(count_rows=False).split(chunks):
+        if (name := find_insert_table(statement.text)) and name.value == table:
             yield from extract_strings(statement.text)
 
 
-def _escape_ambiguous_comments(statement: Statement) -> Statement:
+def read_assignments(sql: Sql) -> Iterator[tuple[str, Sequence[Token]]]:
+    """Yield each variable of a SET statement, in lower case, with its value. A global variable is global.NAME."""
+    for clause in split_clauses(sql.tokens[1:]):
+        words = list_words(clause)
+        equals = words.index("=") if "=" in words else 1
+        name = ".".join(token.value for token in clause[:equals] if token.word != ":")
+        yield _normalize_variable(name), clause[equals + ("=" in words) :]
+
+
+def _normalize_variable(name: str) -> str:
+    return name.lower().removeprefix("@@").removeprefix("session.").removeprefix("local.")
+
+
+def is_optional_setting(text: bytes) -> bool:
+    """Return whether a statement is a SET whose failure cannot change what later statements mean."""
+    # A dump that was put together by hand may restore a setting from a variable in which it has saved nothing.
+    return classify_statement(text)[0] == "SET" and not any(
+        name in _READING_SETTINGS and VARIABLE not in (token.word for token in value)
+        for name, value in read_assignments(Sql(text))
+    )
+
+
+def _escape_ambiguous_comments(statement: Statement, quoting: Quoting) -> Statement:
     """Escape each `_AMBIGUOUS_COMMENT` inside a statement's strings. Raises DumpError if one lies outside a string.
 
     The member that loads the dump may ignore such a comment, while the other members run it as code. Those members do
@@ -120,8 +126,11 @@ def _escape_ambiguous_comments(statement: Statement) -> Statement:
     # Insert a backslash before the "!". Inside a string, this does not change the value. If the server parses the
     # text differently and sees no string there, the backslash turns the comment into an ordinary one.
     text, escape_count = _AMBIGUOUS_COMMENT.subn(rb"\1\\\2", statement.text)
-    if escape_count and _AMBIGUOUS_COMMENT.search(_STRING.sub(b"", statement.text)):
-        raise DumpError(f"line {statement.line} has a suspicious comment, and was not run: check the file's origin")
+    if escape_count:
+        outside_strings = re.sub(b"(`[^`]*`|%b)|%b" % (COMMENT, STRING), rb"\1", statement.text, flags=re.DOTALL)
+        if quoting != DEFAULT_QUOTING or _AMBIGUOUS_COMMENT.search(outside_strings):
+            problem = f"line {statement.line} has a suspicious comment, and was not run"
+            raise DumpError(f"{problem}: check the file's origin")
     return Statement(text, statement.line)
 
 
@@ -130,29 +139,48 @@ class DumpTranslator:
 
     With ``count_rows``, it also counts the rows of each table, which is slow. If ``edit`` is given, it is applied to
     each string in the rows.
+
+    - ``database``: the name of the dumped database, or "" while it is unknown.
+    - ``variables``: the present values of the session's variables, as far as the dump has set them.
+    - ``first_values``: the first value that the dump has given to each of them.
     """
 
-    def __init__(self, *, count_rows: bool = True, edit: EditText | None = None) -> None:
+    def __init__(self, *, count_rows: bool = True, edit: EditText | None = None, row_id_last: bool = False) -> None:
         self._count_rows, self._edit = count_rows, edit
         self.contents = DumpContents()
-        self._database = ""
-        self._tables_without_key: set[str] = set()
-        self._first_key_columns: dict[str, set[bytes]] = {}
-        self._size_checks: dict[str, dict[bytes, FitsColumn]] = {}
-        self._collations = Counter[str]()
+        self._rewriter = TableRewriter(self.contents, row_id_last=row_id_last)
+        self.tables = self._rewriter.tables
+        self.database = self._used_database = self._database_collation = ""
+        self.variables: dict[str, str] = {}
+        self.first_values: dict[str, str] = {}
 
     @property
     def collation(self) -> str:
-        """The most common table collation so far, or "" if no table names one."""
-        return next((name for name, _ in self._collations.most_common(1)), "")
+        """The database's default collation. If the dump names none, that of most tables so far, or else ""."""
+        return self._database_collation or next((name for name, _ in self._rewriter.collations.most_common(1)), "")
+
+    @property
+    def quoting(self) -> Quoting:
+        """How the server will read the next statement."""
+        return Quoting.of(self.variables.get("sql_mode", ""))
+
+    def split(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
+        """Yield a dump's statements and comments unchanged, and follow its settings. Raises DumpError."""
+        for statement in split_statements(chunks, lambda: self.quoting):
+            if not is_plain_insert(statement.text) and next(tokenize(statement.text), Token()).word == "SET":
+                self.record_settings(statement)
+            yield statement
 
     def translate(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
-        """Yield the statements to run. Raises DumpError if the dump is incomplete or has more than one database."""
+        """Yield the statements to run. Raises DumpError if the dump is incomplete or cannot keep its meaning."""
         end_check = EndCheck()
-        for statement in split_statements(chunks):
+        for statement in self.split(chunks):
             end_check.feed(statement)
-            if not statement.text.startswith((b"--", b"#")) and (text := self._translate_statement(statement)):
-                yield _escape_ambiguous_comments(Statement(text, statement.line))
+            if statement.text.startswith((b"--", b"#")):
+                if not self.database and (match := _DATABASE_COMMENT.fullmatch(statement.text)):
+                    self.database = (match[1] or match[2]).decode(errors="replace")
+            elif text := self.translate_statement(statement):
+                yield _escape_ambiguous_comments(Statement(text, statement.line), self.quoting)
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{format_default_collation(self.collation)}"}}'
@@ -161,178 +189,150 @@ class DumpTranslator:
                 f"character set, set `{parameter}`)"
             )
             self.contents.record_change(message, self.collation)
-        for table in sorted(self._tables_without_key):
+        for name in sorted(name for name, table in self.tables.items() if table.has_row_id):
             self.contents.record_change(
-                f"had no primary key, so one was added: the invisible column {ROW_ID_COLUMN}", table
+                f"had no primary key, so one was added: the invisible column {ROW_ID_COLUMN}", name
             )
 
-    def _translate_statement(self, statement: Statement) -> bytes:
-        """Return a statement as it should be run, or b"" to skip it."""
-        text = statement.text
-        if match := _INSERT.match(text):
-            self.contents.add_rows(matched_name(match), count_insert_rows(text) if self._count_rows else 0)
-            return self._edit_insert(match, self._edit) if self._edit else text
-        verb, object_type = classify_statement(text)
-        if verb == "USE" or (verb in ("CREATE", "DROP") and object_type in ("DATABASE", "SCHEMA")):
-            self._require_single_database(statement)
+    def translate_statement(self, statement: Statement, definer: str = "") -> bytes:
+        """Return a statement as it should be run, or b"" to skip it. ``definer`` replaces an object's definer."""
+        text, quoting = statement.text, self.quoting
+        if table := find_insert_table(text, quoting):
+            row_count = count_insert_rows(text[table.end :], quoting) if self._count_rows else 0
+            self.contents.add_rows(table.value, row_count)
+            return self._edit_insert(text, table, self._edit) if self._edit else text
+        sql = Sql(text, quoting)
+        type_index = _find_object_type(sql)
+        verb, object_type = sql[0].word, sql[type_index].word
+        if verb == "SET":
+            return _rewrite_settings(sql)
+        if verb == "USE" or object_type in ("DATABASE", "SCHEMA"):
+            return self._translate_database_statement(sql, statement.line, 0 if verb == "USE" else type_index)
+        if verb == "ROLLBACK" or (verb, object_type) == ("CREATE", "PACKAGE"):
+            raise DumpError(
+                f"line {statement.line}: {verb} {object_type} cannot be imported; remove it from the dump"
+            )
+        if verb in ("LOCK", "UNLOCK", "COMMIT") or f"{verb} {object_type}" in _TRANSACTION_STARTS:
             return b""
-        if verb in _SESSION_VERBS or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
-            return b""
-        if verb in _SERVER_VERBS or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
+        if verb in (*_SERVER_VERBS, "KILL") or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
             self.contents.record_change("left out, as Holdfast manages users and the server", f"{verb} {object_type}")
             return b""
-        if (verb, object_type) == ("CREATE", "EVENT"):
-            self.contents.record_change(
-                "loaded, but no scheduler runs them: give the application a job with `schedule`", "events"
-            )
-        if (verb, object_type) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
-            self.contents.views.add(matched_name(view))
-        if verb == "SET":
-            text = _AUTOCOMMIT.sub(b"AUTOCOMMIT=1", text)
-            return (
-                b"" if _SERVER_SETTING.search(text) else _MYSQL_ONLY_COLLATION.sub(self._substitute_collation, text)
-            )
-        text = _DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text
-        text = _MYSQL_ONLY_COLLATION.sub(self._substitute_collation, text)
-        return self._rewrite_table_statement(verb, text) if object_type == "TABLE" else text
+        name_index = _find_name(sql, type_index)
+        if object_type in CODE_OBJECT_TYPES and verb in ("CREATE", "ALTER"):
+            self._record_code_object(object_type, sql[name_index].value)
+            _rewrite_code_object(sql, type_index, name_index, definer)
+        elif object_type == "SEQUENCE" and (cache := find_option(sql.tokens[name_index + 1 :], "CACHE")):
+            # Galera refuses a sequence that caches values, because each member would have its own cache.
+            sql.substitute(cache, b"NOCACHE")
+        elif object_type == "TABLE":
+            if list_words(sql.tokens[name_index + 1 :]) in (["DISABLE", "KEYS"], ["ENABLE", "KEYS"]):
+                return b""
+            self._rewrite_table_statement(sql, name_index)
+        return sql.render()
 
-    def _edit_insert(self, insert: re.Match[bytes], edit: EditText) -> bytes:
-        table, column_list = matched_name(insert), _COLUMN_LIST.match(insert.string, insert.end())
-        column_checks = self._size_checks.get(table, {})
-        columns = (
-            [name.strip().strip(b"`") for name in column_list[1].split(b",")] if column_list else list(column_checks)
-        )
-        checks_by_index = {index: column_checks[name] for index, name in enumerate(columns) if name in column_checks}
+    def record_settings(self, statement: Statement) -> None:
+        """Follow a SET statement. Raises DumpError."""
+        for name, tokens in read_assignments(Sql(statement.text, self.quoting)):
+            # Of an expression such as CONCAT(@@sql_mode, ',ANSI'), this makes a list that has the right modes.
+            value = ",".join(
+                self.variables.get(_normalize_variable(token.value), "") if token.word == VARIABLE else token.value
+                for token in tokens
+            )
+            self.variables[name] = value
+            self.first_values.setdefault(name, value)
+            if name in ("names", "character_set_client") and value.lower().split(",")[0] in _AMBIGUOUS_CHARSETS:
+                problem = f"line {statement.line}: text in the character set {value} cannot be read safely"
+                raise DumpError(f"{problem}; dump again with --default-character-set=utf8mb4")
+
+    def _edit_insert(self, text: bytes, name: Token, edit: EditText) -> bytes:
+        size_checks = self.tables.get(name.value, Table()).size_checks
+        head = takewhile(lambda token: token.depth or token.word == "(", tokenize(text[name.end :], self.quoting))
+        columns = [token.value.lower() for token in head if token.is_name] or size_checks
+        checks_by_index = {
+            index: size_checks[column] for index, column in enumerate(columns) if column in size_checks
+        }
 
         def edit_value(value: bytes, column_index: int) -> bytes:
             fits_column = checks_by_index.get(column_index, lambda _: True)
-            return edit(table, value, fits_column)
+            return edit(name.value, value, fits_column)
 
-        return replace_strings(insert.string, edit_value)
+        return replace_strings(text, edit_value)
 
-    def _require_single_database(self, statement: Statement) -> None:
-        match = _USE.search(_MODIFIERS.sub(b" ", statement.text))
-        name = matched_name(match) if match else self._database
-        if self._database and name != self._database:
-            problem = f"the dump has several databases, {self._database} and {name} (line {statement.line})"
-            raise DumpError(f"{problem}: dump only the application's database")
-        self._database = name
+    def _translate_database_statement(self, sql: Sql, line: int, type_index: int) -> bytes:
+        """Keep only the default collation of a statement about the database: tables and routines inherit it."""
+        name_index = _find_name(sql, type_index)
+        if sql[0].word != "ALTER":
+            name = sql[name_index].value
+            if self._used_database not in ("", name):
+                problem = f"the dump has several databases, {self._used_database} and {name} (line {line})"
+                raise DumpError(f"{problem}: dump only the application's database")
+            self.database = self._used_database = name
+        if not (collation := pin_collation(sql, sql.tokens[name_index:])).isidentifier():
+            return b""
+        self._database_collation = collation
+        return f"ALTER DATABASE COLLATE {collation}".encode()
 
-    def _substitute_collation(self, match: re.Match[bytes]) -> bytes:
-        replacement = b"utf8mb4_0900_" + match[1]
-        self.contents.record_change(
-            "collations that MariaDB lacks, and their replacements", f"{_decode(match[0])} → {_decode(replacement)}"
-        )
-        return replacement
+    def _record_code_object(self, object_type: str, name: str) -> None:
+        if object_type == "VIEW":
+            self.contents.views.add(name)
+        elif object_type == "EVENT":
+            self.contents.record_change(
+                "loaded, but no scheduler runs them: give the application a job with `schedule`", "events"
+            )
+        elif self.variables.get("sql_mode") == "NO_AUTO_VALUE_ON_ZERO":
+            self.contents.record_change("keep the dump's sql_mode, NO_AUTO_VALUE_ON_ZERO, which is not strict", name)
 
-    def _rewrite_table_statement(self, verb: str, text: bytes) -> bytes:
-        """Rewrite a statement that creates, alters or drops a table."""
+    def _rewrite_table_statement(self, sql: Sql, name_index: int) -> None:
+        verb, name, rest = sql[0].word, sql[name_index].value, sql.tokens[name_index + 1 :]
         if verb == "DROP":
-            if match := _DROP.search(text):
-                self.contents.rows.pop(matched_name(match), None)
-                self._tables_without_key.discard(matched_name(match))
-            return text
-        if verb == "ALTER":
-            if _TOGGLE_KEYS.search(text):
-                return b""
-            match = _ALTER.search(text)
-            return self._rewrite_alter_table(text, match) if match else text
-        if not (match := _CREATE.search(text)):
-            return text
-        name = matched_name(match)
-        self.contents.add_rows(name, 0)
-        self._collations.update(map(_decode, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
-        head = text[: match.end()]
-        text = _TABLE_OPTIONS.sub(partial(self._rewrite_option, name), text[match.end() :])
-        self._first_key_columns[name], self._size_checks[name] = set(), {}
-        for column, column_type, width in _COLUMN.findall(_STRING.sub(b"", text)):
-            self._size_checks[name].setdefault(column, partial(_fits_column, column_type.lower(), width))
-        text = self._primary_key_clause(name, text) + text
-        return head + self._auto_increment_key_clause(name, text, b"KEY") + text
-
-    def _rewrite_option(self, table: str, match: re.Match[bytes]) -> bytes:
-        """Return the replacement for a table option. Every engine becomes InnoDB, and storage options are removed."""
-        if match["kept"]:
-            return match[0]
-        if match["engine"] and match["engine"].lower() != b"innodb":
-            self.contents.record_change("became InnoDB, the only engine that is replicated", table)
-        return b"ENGINE=InnoDB" if match["engine"] else b""
-
-    def _primary_key_clause(self, table: str, columns: bytes) -> bytes:
-        """Return the clause that gives a new table a primary key, or b"" if the table has one.
-
-        Some dumps add the real key only after the rows. `_replace_row_id_key` then drops the column added here.
-        """
-        without_strings = _STRING.sub(b"", columns)
-        if _PRIMARY_KEY.search(without_strings):
-            return b""
-        if match := _AUTO_INCREMENT_COLUMN.search(without_strings):
-            return b"PRIMARY KEY (`" + match[1] + b"`), "
-        self._tables_without_key.add(table)
-        return _ROW_ID_DEFINITION
-
-    def _auto_increment_key_clause(self, table: str, clauses: bytes, keyword: bytes) -> bytes:
-        """Return the clause that indexes the AUTO_INCREMENT column, as InnoDB requires, or b"" if none is needed."""
-        without_strings = _STRING.sub(b"", clauses)
-        first_key_columns = self._first_key_columns.setdefault(table, set())
-        for pattern in (_FIRST_KEY_COLUMN, _INLINE_KEY_COLUMN):
-            first_key_columns.update(column.lower() for column in pattern.findall(without_strings))
-        if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in first_key_columns:
-            return b""
-        first_key_columns.add(match[1].lower())
-        self.contents.record_change(
-            "got a key on its AUTO_INCREMENT column, which now has one counter for the whole table", table
-        )
-        return keyword + b" (`" + match[1] + b"`), "
-
-    def _rewrite_alter_table(self, text: bytes, match: re.Match[bytes]) -> bytes:
-        """Return an ALTER TABLE statement with the key changes that it needs."""
-        name = matched_name(match)
-        clauses = self._replace_row_id_key(name, text[match.end() :])
-        return text[: match.end()] + self._auto_increment_key_clause(name, clauses, b"ADD KEY") + clauses
-
-    def _replace_row_id_key(self, table: str, clauses: bytes) -> bytes:
-        """Return the clauses of an ALTER TABLE for ``table``.
-
-        If the table was given `ROW_ID_COLUMN`, and the clauses add a primary key or an AUTO_INCREMENT column that can
-        become one, the result also drops `ROW_ID_COLUMN`.
-        """
-        if table not in self._tables_without_key:
-            return clauses
-        without_strings = _STRING.sub(b"", clauses)
-        if _PRIMARY_KEY.search(without_strings):
-            key_clause = b""
-        elif auto_increment := _AUTO_INCREMENT_COLUMN.search(without_strings):
-            key_clause = b"ADD PRIMARY KEY (`" + auto_increment[1] + b"`), "
-        else:
-            return clauses
-        self._tables_without_key.discard(table)
-        return _DROP_ROW_ID + key_clause + clauses
+            for table, *_ in split_clauses(sql.tokens[name_index:]):
+                self.contents.rows.pop(table.value, None)
+                self.tables.pop(table.value, None)
+        elif verb == "ALTER":
+            self._rewriter.alter(sql, name, rest)
+        elif verb == "CREATE" and sql[name_index + 1].word == "(":
+            self.contents.add_rows(name, 0)
+            self._rewriter.create(sql, name, rest)
+        # The server writes the database's name into a default such as nextval(`shop`.`numbers`).
+        for index, token in enumerate(sql.tokens):
+            is_sequence_call = token.word in ("NEXTVAL", "LASTVAL") and sql[index + 3].word == "."
+            if is_sequence_call and self.database in ("", sql[index + 2].value):
+                sql.substitute(sql.tokens[index + 2 : index + 4])
 
 
-def translate_definition(definition: bytes, definer: str = "") -> bytes:
+def _rewrite_settings(sql: Sql) -> bytes:
+    """Return a SET statement without the server's own settings; b"" if nothing is left."""
+    clauses, kept_count = split_clauses(sql.tokens[1:]), 0
+    for clause, (name, value) in zip(clauses, read_assignments(sql), strict=True):
+        if name.startswith(_SERVER_SETTINGS):
+            sql.substitute(clause, b"@holdfast_skipped = 0")
+            continue
+        kept_count += 1
+        # Without autocommit, a transaction could exceed Galera's limit of 2 GB. The loader makes smaller ones itself.
+        if name == "autocommit":
+            sql.substitute(value, b"1")
+    return sql.render() if kept_count else b""
+
+
+def _rewrite_code_object(sql: Sql, type_index: int, name_index: int, definer: str) -> None:
+    """Replace the DEFINER clause. Remove the database's name from that of a trigger and of its table."""
+    words = list_words(sql.tokens)
+    if "DEFINER" in words[:type_index] and words[(start := words.index("DEFINER")) + 1] == "=":
+        end = start + 3 + {VARIABLE: 1, "(": 2}.get(words[start + 3], 0)
+        sql.substitute(sql.tokens[start:end], f"DEFINER={definer}".encode() if definer else b"")
+    if sql[type_index].word == "TRIGGER" and "ON" in words[name_index:]:
+        for index in (name_index, _find_name(sql, words.index("ON", name_index))):
+            if sql[index - 1].word == ".":
+                sql.substitute(sql.tokens[index - 2 : index])
+
+
+def translate_definition(definition: bytes, definer: str = "", set_statement: str = "") -> bytes:
     """Rewrite the answer to a SHOW CREATE statement as it would be rewritten in a dump. Raises DumpError.
 
-    A view, trigger, routine or event gets ``definer`` as its DEFINER. If a table needs `ROW_ID_COLUMN`, that column
-    is added last, because a replica identifies columns by their position.
+    A view, trigger, routine or event gets ``definer`` as its DEFINER; ``set_statement`` has its settings. If a table
+    needs `ROW_ID_COLUMN`, that column is added last, because a replica identifies columns by their position.
     """
-    # `DumpTranslator` would remove the DEFINER clause, so a placeholder takes the clause's place during translation.
-    text = _DEFINER.sub(b"/*!0*/", definition, count=1) if definer else definition
-    text = DumpTranslator()._translate_statement(Statement(text, 1))
-    text = text.replace(b"/*!0*/", f"DEFINER={definer}".encode(), 1) if definer else text
-    if _ROW_ID_DEFINITION in text:
-        columns, end, options = text.replace(_ROW_ID_DEFINITION, b"", 1).partition(b"\n) ENGINE")
-        text = columns + b", " + _ROW_ID_DEFINITION.removesuffix(b", ") + end + options
-    return _escape_ambiguous_comments(Statement(text, 1)).text
-
-
-def classify_statement(text: bytes) -> tuple[str, str]:
-    """Return a statement's verb and object type: its first two words apart from modifiers, in upper case."""
-    # A view or trigger may be long, and only its beginning matters.
-    tokens = re.findall(rb"\w+", _MODIFIERS.sub(b" ", _DEFINER.sub(b" ", text[:2000])))[:2]
-    verb, _, object_type = _decode(b" ".join(tokens)).upper().partition(" ")
-    return verb, object_type
-
-
-def _decode(text: bytes) -> str:
-    return text.decode(errors="replace")
+    translator = DumpTranslator(row_id_last=True)
+    translator.record_settings(Statement(set_statement.encode(), 1))
+    text = translator.translate_statement(Statement(definition, 1), definer)
+    return _escape_ambiguous_comments(Statement(text, 1), translator.quoting).text

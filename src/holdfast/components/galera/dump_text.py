@@ -5,9 +5,11 @@ rely on line breaks.
 """
 
 import re
+from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 
+from holdfast.components.galera.sql_tokens import Quoting
 from holdfast.model.dump import DumpBuffer, Statement
 
 # Avoid possessive groups such as (…)*+: Python 3.11.2 on Debian 12 matches them incorrectly.
@@ -34,18 +36,21 @@ _UNESCAPES |= {escape: escape for escape in (rb"\%", rb"\_")}
 
 
 @cache
-def _compile_skip_pattern(delimiter_start: bytes) -> re.Pattern[bytes]:
+def _compile_skip_pattern(delimiter_start: bytes, quoting: Quoting) -> re.Pattern[bytes]:
     """Return a pattern that matches SQL text up to the next byte that may begin a comment or the delimiter."""
     ordinary_text = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++"
     minus_sign, division_sign = rb"-(?=[^-])", rb"/(?=[^*])"
-    alternatives = [ordinary_text, STRING, _QUOTED_NAME, minus_sign]
+    alternatives = [ordinary_text, quoting.pattern, minus_sign]
     if delimiter_start != b"/":
         alternatives.append(division_sign)
     return re.compile(rb"(?:" + rb"|".join(alternatives) + rb"){0,9999}", re.DOTALL)
 
 
-def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
-    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the dump is truncated."""
+def split_statements(chunks: Iterable[bytes], get_quoting: Callable[[], Quoting] = Quoting) -> Iterator[Statement]:
+    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the dump is truncated.
+
+    ``get_quoting`` is called before each statement, because a dump changes ``sql_mode`` between them.
+    """
     dump, delimiter = DumpBuffer(chunks), b";"
     while True:
         dump.skip_blanks()
@@ -54,7 +59,9 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
         if not len(dump):
             return
         line, head = dump.line, dump.buffer[dump.position : dump.position + len(b"delimiter")]
-        if head.startswith(b"#") or _is_dash_comment(head):
+        if head.startswith(BOM_UTF8):
+            dump.take(len(BOM_UTF8))
+        elif head.startswith(b"#") or _is_dash_comment(head):
             yield Statement(dump.take_line(), line)
         elif head.lower() == b"delimiter":
             match = _DELIMITER.match(dump.take_line())
@@ -64,7 +71,7 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
         ):
             dump.take_to(dump.find_end(b"*/", 2))
         else:
-            statement = dump.take_to(_find_statement_end(dump, delimiter))
+            statement = dump.take_to(_find_statement_end(dump, delimiter, get_quoting()))
             dump.take(len(delimiter))
             if statement:
                 yield Statement(statement, line)
@@ -101,9 +108,9 @@ def _unescape(text: bytes) -> bytes:
     return _ESCAPE_SEQUENCE.sub(lambda match: _UNESCAPES.get(match[0], match[0][1:]), text)
 
 
-def _find_statement_end(dump: DumpBuffer, delimiter: bytes) -> int:
+def _find_statement_end(dump: DumpBuffer, delimiter: bytes, quoting: Quoting) -> int:
     """Return the length of the first statement in ``dump``, or -1 if it is not terminated."""
-    skip_pattern, offset = _compile_skip_pattern(delimiter[:1]), 0
+    skip_pattern, offset = _compile_skip_pattern(delimiter[:1], quoting), 0
     while True:
         offset = dump.skip_matches(skip_pattern, offset)
         if len(dump) - offset < _LOOKAHEAD_BYTES and dump.read_more():

@@ -5,8 +5,9 @@ from collections.abc import Mapping
 
 from holdfast.components.galera.dialect import DIALECT
 from holdfast.components.galera.dump_export import DUMP_OPTIONS
-from holdfast.components.galera.dump_loading import DUMPS
+from holdfast.components.galera.dump_loading import make_dumps
 from holdfast.components.galera.names import ACCOUNT
+from holdfast.components.galera.parameters import normalize_name
 from holdfast.components.galera.service.layer_names import GaleraNames
 from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
@@ -38,6 +39,8 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
     """Return the connection details and health checks for clients and their routers."""
     all_write = options.writers == "all"
     _, dynamic_parameters = split_parameters(options)
+    parameters = frozenset(map(normalize_name, options.parameters))
+    settings = {"socket": names.socket, "user": names.user, "accounts_file": names.accounts_file}
     return SqlTerms(
         environment=database_variables,
         leader=HttpCheck(status_port, "/serves" if all_write else "/writer"),
@@ -47,10 +50,10 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
         dialect=DIALECT,
         relay="galera relay",
         default_port=3306,
-        dumps=DUMPS,
+        dumps=make_dumps(parameters),
         following=Following(
             "holdfast.components.galera.service.following:GaleraFollower",
-            (("socket", names.socket), ("user", names.user), ("accounts_file", names.accounts_file)),
+            (*settings.items(), ("parameters", " ".join(sorted(parameters)))),
         ),
         dump_command=names.client_argv("mariadb-dump", *DUMP_OPTIONS),
         import_account=names.tool_argv("import_account"),

@@ -75,9 +75,9 @@ def _generated_command(query: str, *, may_fail: bool) -> Command:
     return Command(("sh", "-c", script), query)
 
 
-def query_rows(shell: Shell, query: str) -> list[list[str]]:
+def query_rows(shell: Shell, query: str, timeout_s: float = 60.0) -> list[list[str]]:
     """Run a query as the old server's administrator, and return its rows. Raises HostError."""
-    lines = shell.run(sql_command(query)).split("\n")[:-1]
+    lines = shell.run(sql_command(query, timeout_s=timeout_s)).split("\n")[:-1]
     return [[_unescape(value) for value in line.split("\t")] for line in lines]
 
 

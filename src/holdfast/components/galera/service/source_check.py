@@ -6,11 +6,13 @@ server's binlog. A `Trap` is a problem that endangers the import, together with 
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from holdfast.components.galera.dump_rules import ROW_ID_COLUMN
+from holdfast.components.galera.dump_tables import ROW_ID_COLUMN
+from holdfast.components.galera.import_checks import ImportSource, find_refusals, format_names
 from holdfast.host.errors import HostError
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.live_import import Command, Examination, FollowJob, Shell, SourceChange, Trap
 
 from .accounts import REPLICATION_ACCOUNT
@@ -28,7 +30,7 @@ from .source_changes import (
 # For each product: the oldest version that supports all our statements, and the first version that is too new for
 # MariaDB 11.8 to replicate from.
 VERSIONS = {"MariaDB": ((10, 4, 2), (12,)), "MySQL": ((8, 0, 29), (8, 1))}
-MIN_FREE_BYTES, MIN_RETENTION_S, MAX_LISTED_NAMES = 10**9, 6 * 3600, 10
+MIN_FREE_BYTES, MIN_RETENTION_S = 10**9, 6 * 3600
 # The old server gets this server_id if its own equals the cluster's.
 OTHER_SERVER_ID = 1000001
 USE_A_DUMP = "take the site offline and import a dump"
@@ -47,10 +49,6 @@ _SYSTEM_DATABASES = re.compile(
 _PLAIN_NAME = re.compile(r"[\w-]+", re.ASCII)
 _TABLES = """SELECT TABLE_NAME, TABLE_TYPE, ENGINE, IFNULL(DATA_LENGTH + INDEX_LENGTH, 0)
     FROM information_schema.TABLES WHERE TABLE_SCHEMA = {database}"""
-_ROUTINES_AND_TRIGGERS = """SELECT ROUTINE_NAME, ROUTINE_DEFINITION
-    FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {database}
-    UNION ALL SELECT TRIGGER_NAME, ACTION_STATEMENT FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {database}
-    AND TRIGGER_NAME NOT LIKE 'holdfast\\_%'"""
 # `_REFUSALS` and `_WARNINGS` map a query to the trap that is reported if the query finds any objects.
 _REFUSALS = {
     """SELECT CONCAT(TABLE_NAME, '.', COLUMN_NAME) FROM information_schema.COLUMNS
@@ -61,10 +59,6 @@ _REFUSALS = {
     """SELECT TABLE_NAME FROM information_schema.TABLES
     WHERE TABLE_SCHEMA = {database} AND TABLE_TYPE = 'SYSTEM VERSIONED'""": Trap(
         "the history of system-versioned tables cannot be replicated", USE_A_DUMP
-    ),
-    """SELECT TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
-    WHERE CONSTRAINT_SCHEMA = {database} AND UNIQUE_CONSTRAINT_SCHEMA <> {database}""": Trap(
-        "tables have foreign keys into another database", "drop those keys on the old server"
     ),
 }
 _WARNINGS = {
@@ -113,6 +107,7 @@ def examine(job: FollowJob, old: Shell, new: Shell) -> Examination:
     version = tuple(map(int, re.findall(r"\d+", variables["version"])[:3]))
     tables = query_rows(old, _TABLES.format(database=quoted(job.source_database)))
     refusals = [*_check_cluster(job, new), *_check_server(job, old, variables), *_check_tables(job, old, tables)]
+    refusals += _check_meaning(job, old, new, variables)
     oldest_version, first_unsupported_version = VERSIONS[product]
     if not oldest_version <= version < first_unsupported_version:
         problem = "a live import supports only MariaDB 10.4 to 11.8 and MySQL 8.0 (from 8.0.29)"
@@ -125,7 +120,7 @@ def examine(job: FollowJob, old: Shell, new: Shell) -> Examination:
         f"{product} {'.'.join(map(str, version))}, {len(tables)} tables",
         sum(int(size_bytes) for *_, size_bytes in tables),
         refusals=(*refusals, *(item for item in binlog_plan if isinstance(item, Trap))),
-        warnings=tuple(_find_warnings(job, old, new, variables)),
+        warnings=tuple(_find_warnings(job, old, variables)),
         changes=(
             *(item for item in binlog_plan if isinstance(item, SourceChange)),
             account_change(job, product),
@@ -149,7 +144,7 @@ def _check_cluster(job: FollowJob, new: Shell) -> Iterator[Trap]:
     if other_databases := {name for name in user_databases if name.partition("-")[0] != job.database}:
         yield Trap(
             "the old server's binlog is replayed with all privileges, and the layer has other databases: "
-            f"{_format_names(other_databases)}",
+            f"{format_names(other_databases)}",
             f"give the application a database layer of its own, or {USE_A_DUMP}",
         )
 
@@ -160,20 +155,14 @@ def _choose_database(old: Shell, wanted: str) -> str:
         return wanted
     if not wanted and len(databases) == 1:
         return databases[0]
-    choices = _format_names(databases) or "it has none"
+    choices = format_names(databases) or "it has none"
     raise HostError(f"choose one of the old server's databases with --database: {choices}")
-
-
-def _format_names(names: Iterable[str]) -> str:
-    ordered = sorted(names)
-    more = f" and {len(ordered) - MAX_LISTED_NAMES} more" if len(ordered) > MAX_LISTED_NAMES else ""
-    return ", ".join(ordered[:MAX_LISTED_NAMES]) + more
 
 
 def _find_traps(job: FollowJob, old: Shell, traps: Mapping[str, Trap]) -> Iterator[Trap]:
     for query, trap in traps.items():
         if rows := query_rows(old, query.format(database=quoted(job.source_database))):
-            yield replace(trap, problem=f"{trap.problem}: {_format_names(name for (name,) in rows)}")
+            yield replace(trap, problem=f"{trap.problem}: {format_names(name for (name,) in rows)}")
 
 
 def _check_server(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> Iterator[Trap]:
@@ -209,40 +198,44 @@ def _check_tables(job: FollowJob, old: Shell, tables: list[list[str]]) -> Iterat
     if not tables:
         yield Trap(f"the database {database} has no tables", "name the site's database with --database")
     if odd_names := [repr(name) for name in (database, *names) if not _PLAIN_NAME.fullmatch(name)]:
-        yield Trap(f"names have unusual characters: {_format_names(odd_names)}", f"rename them, or {USE_A_DUMP}")
+        yield Trap(f"names have unusual characters: {format_names(odd_names)}", f"rename them, or {USE_A_DUMP}")
     if non_innodb := [name for name, table_type, engine, _ in tables if table_type != "VIEW" and engine != "InnoDB"]:
         yield Trap(
-            f"tables that are not InnoDB cannot be copied while the site writes: {_format_names(non_innodb)}",
+            f"tables that are not InnoDB cannot be copied while the site writes: {format_names(non_innodb)}",
             f"on the old server, run ALTER TABLE {identifier(database, non_innodb[0])} ENGINE=InnoDB "
             "for each of them; writes to a table wait while it is converted",
         )
     yield from _find_traps(job, old, _REFUSALS)
-    definitions = query_rows(old, _ROUTINES_AND_TRIGGERS.format(database=quoted(database)))
-    object_names = names + [name for name, _ in definitions]
-    any_object = "|".join(map(re.escape, object_names))
-    qualified_name = re.compile(rf"\b{re.escape(database)}`?\.`?({any_object})\b")
-    dependents = [name for name, body in definitions if qualified_name.search(body)]
-    if database != job.database and dependents:
+
+
+def _check_meaning(job: FollowJob, old: Shell, new: Shell, variables: Mapping[str, str]) -> Iterator[Trap]:
+    """Yield what would mean something else in the cluster. An import of a dump refuses the same."""
+    known_collations = _query_cluster(job, new, _KNOWN_COLLATIONS)
+    rows = query_rows(old, _COLLATIONS.format(database=quoted(job.source_database)))
+    if unknown := {name.replace("utf8_", "utf8mb3_") for (name,) in rows}.difference(known_collations):
         yield Trap(
-            f"the database is called {job.database} in the cluster, "
-            f"but its old name is used in {_format_names(dependents)}",
-            f"define these routines and triggers again on the old server, without `{database}.`",
+            f"the cluster lacks the collations {format_names(unknown)}",
+            "convert those columns on the old server, for example to utf8mb4_0900_ai_ci",
         )
+    zone = variables["system_time_zone" if variables["time_zone"] == "SYSTEM" else "time_zone"]
+    settings, parameters = {**variables, "time_zone": zone}, job.settings.get("parameters", "").split()
+    script = find_refusals(ImportSource(job.source_database, job.source_database, job.database, settings, parameters))
+    try:
+        query = next(script)
+        # The old server's client may misread a backslash in a name.
+        while b"\\" not in query.text:
+            query = script.send(tuple(map(tuple, query_rows(old, query.text.decode(), DATA_TIMEOUT_S))))
+        yield Trap("names have unusual characters: a backslash", f"rename them, or {USE_A_DUMP}")
+    except StopIteration as stop:
+        yield from stop.value
 
 
-def _find_warnings(job: FollowJob, old: Shell, new: Shell, variables: Mapping[str, str]) -> Iterator[Trap]:
+def _find_warnings(job: FollowJob, old: Shell, variables: Mapping[str, str]) -> Iterator[Trap]:
     yield Trap(
         "the old server gets full control of the database layer, because its binlog is replayed with all privileges",
         f"if that server may have been hacked, {USE_A_DUMP}",
     )
     yield from _find_traps(job, old, _WARNINGS)
-    known_collations = _query_cluster(job, new, _KNOWN_COLLATIONS)
-    rows = query_rows(old, _COLLATIONS.format(database=quoted(job.source_database)))
-    if unknown := {name.replace("utf8_", "utf8mb3_") for (name,) in rows}.difference(known_collations):
-        yield Trap(
-            f"the cluster lacks the collations {_format_names(unknown)}, and uses language-neutral ones instead",
-            "check that the site does not depend on their sort order",
-        )
     retention_s = int(variables.get("binlog_expire_logs_seconds", 0))
     if variables["log_bin"] == "ON" and 0 < retention_s < MIN_RETENTION_S:
         yield Trap(

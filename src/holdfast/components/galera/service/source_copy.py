@@ -4,12 +4,12 @@ Both are done with SQL queries, not with a dump. All functions may raise HostErr
 stop writes on the old server, see `source_changes.py`.
 """
 
-import re
 from binascii import hexlify
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from holdfast.components.galera.dump_rules import ROW_ID_COLUMN, translate_definition
+from holdfast.components.galera.dump_rules import translate_definition
+from holdfast.components.galera.dump_tables import ROW_ID_COLUMN
 from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.live_import import FollowJob
@@ -17,7 +17,7 @@ from holdfast.model.live_import import FollowJob
 from .session import Session, identifier, quoted
 from .source_changes import import_name
 from .source_session import TIMEOUT_S, SourceSession, list_tables
-from .stored_objects import TRIGGER, StoredObject, create_all, stored_objects
+from .stored_objects import StoredObject, create_all, stored_objects
 
 INSERT_BATCH_BYTES = 2 * 2**20
 # Values are copied as binary literals. A plain SELECT would not reproduce values of these types: it rounds a FLOAT to
@@ -99,11 +99,6 @@ class DatabasePair:
         for kind, table_type in (("SEQUENCE", "SEQUENCE"), ("TABLE", "BASE TABLE")):
             for name in list_tables(self.source, old_name, table_type):
                 definition = self.source.run(f"SHOW CREATE {kind} {identifier(name)}", TIMEOUT_S)[0][1] or b""
-                if kind == "SEQUENCE":
-                    # Galera refuses a sequence that caches values, because each member would have its own cache.
-                    definition = re.sub(rb" cache \d+", b" nocache", definition)
-                # Remove the old database's name from column defaults such as nextval(`database`.`sequence`).
-                definition = definition.replace(f"val({identifier(old_name)}.".encode(), b"val(")
                 try:
                     self.target.run(translate_definition(definition), TIMEOUT_S)
                 except HostError as error:
@@ -120,16 +115,9 @@ class DatabasePair:
 
     def create_stored_objects(self, open_session: Callable[[], Session]) -> None:
         """Create the routines, views, triggers and events. The application's account becomes their definer."""
-        qualifier = re.compile(rf"(?<![\w$`])`?{re.escape(self.job.source_database)}`?\.".encode())
-        translated_objects = []
+        definer, translated_objects = f"{quoted(self.job.database)}@'%'", []
         for stored_object in self._read_source_objects():
-            definition = stored_object.definition
-            if stored_object.kind == TRIGGER:
-                # The server returns a trigger as it was typed. Its name and its table may be qualified with the old
-                # database's name, so remove that qualifier from the text before FOR EACH ROW.
-                head, *rest = re.split(rb"(?i)(\bFOR\s+EACH\s+ROW\b)", definition, maxsplit=1)
-                definition = b"".join((qualifier.sub(b"", head), *rest))
-            definition = translate_definition(definition, f"{quoted(self.job.database)}@'%'")
+            definition = translate_definition(stored_object.definition, definer, stored_object.set_statement)
             translated_objects.append(replace(stored_object, database=self.job.database, definition=definition))
         create_all(translated_objects, open_session)
 
