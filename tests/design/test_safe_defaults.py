@@ -47,6 +47,8 @@ def backup_hosts(text):
         ("app: {source: shop, command: shop, files: [uploads]}, uploads: {kind: files}", "ab"),
         ("app: {image: 'shop:1', single: true, volumes: {/data: shared}}, uploads: {kind: files}", "ab"),
         (f"{APP}, cache: {{}}", ""),
+        ("app: {source: shop, command: shop, hosts: [a, b]}, database: {hosts: [c]}", "c"),
+        (f"{APP}, database: {{hosts: [c]}}", "ac"),
         ("database: {}, backup: false", ""),
         ("database: {}, vault: {kind: backup, to: [{hosts: [a]}]}", "a"),
     ],

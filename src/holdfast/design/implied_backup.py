@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from holdfast.model.contract import Component
 from holdfast.model.spec import ApplicationOptions, Layer, Spec
+from holdfast.model.storage import exposed_hosts
 
 BACKUP = "backup"
 
@@ -13,8 +14,11 @@ def with_backup_layer(spec: Spec, engine: Component) -> Spec:
     if spec.of_kind(BACKUP) or not any(map(_has_data, spec.layers.values())):
         return spec
     # A host that only breaks ties in the dcs may be too small for a repository.
-    hosts = sorted({host for layer in spec.layers.values() if layer.kind != "dcs" for host in layer.hosts})
-    layer = Layer(BACKUP, BACKUP, engine.name, tuple(hosts), engine.options().for_debian(spec.debian))
+    hosts = {host for layer in spec.layers.values() if layer.kind != "dcs" for host in layer.hosts}
+    if set(spec.hosts_of("database")).isdisjoint(spec.hosts_of("app")):
+        # The file keeps the databases away from the applications, and a repository on their hosts would undo that.
+        hosts -= exposed_hosts(spec)
+    layer = Layer(BACKUP, BACKUP, engine.name, tuple(sorted(hosts)), engine.options().for_debian(spec.debian))
     layers = dict(sorted({**spec.layers, BACKUP: layer}.items()))
     return replace(spec, layers=layers, implied=spec.implied | {f"layers.{BACKUP}"})
 
