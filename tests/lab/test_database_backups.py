@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 COMMAND_S = 400.0
 ROWS = 1000
 NEVER = "[Unit]\nConditionPathExists=/nonexistent\n"
-BACKUP = "  backup: {}\n"
+BACKUP, NO_BACKUP = "  backup: {}\n", "  backup: false\n"
 GONE_ON_WITHIN_S, FILLED_WITHIN_S = 30.0, 90.0
 
 
@@ -109,12 +109,12 @@ def lab(request: pytest.FixtureRequest, engine: Engine, setup: Setup) -> Iterato
     The weekly restore test comes before that backup, as on a cluster that is set up at its hour. No test here finds
     a healthy cluster if that counts as a failure.
     """
-    with machines_for(request, setup.spec) as cluster:
+    with machines_for(request, setup.spec.replace("layers:\n", f"layers:\n{NO_BACKUP}")) as cluster:
         held = f"/run/systemd/system/{setup.backup_unit}.d/held.conf"
         for host in cluster.hosts:
             cluster.inside(host, "install", "-Dm644", "/dev/stdin", held, stdin=NEVER)
         cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
-        cluster.edit("layers:\n", f"layers:\n{BACKUP}")
+        cluster.edit(NO_BACKUP, BACKUP)
         cluster.spec = cluster.file.read_text()
         cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
         restore_test_first(cluster, setup, held)
@@ -382,7 +382,7 @@ def test_archives_take_no_wal_while_their_disks_are_nearly_full(database: Databa
 
 def test_backups_can_be_switched_off(database: Database) -> None:
     cluster, newest = database.cluster, database.mark()
-    cluster.edit(BACKUP, "")
+    cluster.edit(BACKUP, NO_BACKUP)
     cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
     cluster.ready()
     assert database.marks() == {newest}

@@ -229,7 +229,7 @@ def test_an_object_storage_brings_everything_back_too(database: Database, measur
     cluster, setup = database.cluster, SETUPS[database.engine]
     with s3_storage(gateway(cluster.lab.plan), cluster.folder / "bucket", cluster.folder) as storage:
         # The last repository is given up only together with its layer.
-        cluster.file.write_text(setup.spec.replace("  backup: {}\n", ""))
+        cluster.file.write_text(setup.spec.replace("backup: {}", "backup: false"))
         cluster.holdfast("apply", "-y", timeout_s=setup.apply_s)
         cluster.file.write_text(setup.spec)
         back_up_to(cluster, setup, storage)

@@ -47,6 +47,14 @@ def old(tmp_path: Path) -> Iterator[LabCluster]:
 
 
 @pytest.fixture
+def old_defaults(tmp_path: Path) -> Iterator[LabCluster]:
+    """The example as it is, with whatever the last version chose for it."""
+    folder = tmp_path / "old"
+    with built_by(install_last_release(folder), folder, spec_of("plain", "10.87.3")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
 def old_with_everything(tmp_path: Path) -> Iterator[LabCluster]:
     """Both databases, uploads, metrics, logs and a backup of each, all by the last version."""
     folder = tmp_path / "old"
@@ -100,6 +108,28 @@ def test_the_plan_names_every_interruption_of_a_takeover(old: LabCluster, measur
     old.inside("b", "sed", "-i", newer, "/var/lib/holdfast/ledger.json")
     for verb in ("apply", "switchover"):
         assert "99.0.0" in old.holdfast(verb, "-y", expect=1).stderr
+
+
+def test_the_old_defaults_are_replaced_under_orders(old_defaults: LabCluster, measured: Measured) -> None:
+    cluster = old_defaults
+    with cluster.customers(reads_per_s=5, connect_timeout_s=PATIENT_S) as shop:
+        shop.shop_calmly()
+        print(cluster.holdfast("plan", "--no-diff").stdout)
+        old_lines = {each["old_line"].partition(":")[0] for each in cluster.data("plan")["new_defaults"]}
+        cluster.holdfast("apply", "-y", timeout_s=900)
+        cluster.ready()
+        shop.shop_calmly()
+    measured("failed requests", shop.failures())
+    measured("longest gap between orders (s)", shop.writes_gap_s())
+    measured("orders, none lost", shop.assert_nothing_lost())
+    assert old_lines >= {"layers.backup", "patch.every", "promises.durability", "layers.cache.eviction"}
+    assert not shop.failed_requests()
+    plan = cluster.data("plan")
+    assert (plan["changes"], plan["new_defaults"]) == ([], [])
+    assert "next patch run: Sun" in cluster.holdfast("status").stdout
+    for host in cluster.hosts:
+        assert cluster.inside(host, "grep", "-c", "volatile-lru", "/etc/valkey/holdfast.conf").strip() == "1"
+    cluster.holdfast("backup", "prove", "-y", timeout_s=900)
 
 
 def test_every_layer_is_taken_over_under_orders(old_with_everything: LabCluster, measured: Measured) -> None:

@@ -128,7 +128,7 @@ def test_a_cache_that_needs_no_replica_is_caught(cluster: LabCluster, measured: 
 
 
 def test_a_cluster_that_replicates_without_waiting_is_caught(cluster: LabCluster, measured: Measured) -> None:
-    cluster.edit("durability: availability", "durability: performance")
+    cluster.edit("rto: 30s}", "rto: 30s, durability: performance}")
     cluster.holdfast("apply", "-y")
     try:
         record = drill(cluster, "leader-isolated-with-clients", UNSAFE)
@@ -141,7 +141,7 @@ def test_a_cluster_that_replicates_without_waiting_is_caught(cluster: LabCluster
         assert any(each["kind"] == "violation" and "database leader" in each["text"] for each in moments), moments
     finally:
         cluster.ready()
-        cluster.edit("durability: performance", "durability: availability")
+        cluster.edit(", durability: performance", "")
         cluster.holdfast("apply", "-y")
 
 
