@@ -20,4 +20,4 @@ layers:
   cache: {hosts: [mem1, db1, db2]}
   # In two racks, on db2 and db3: root on a host that keeps backups can take over the database.
   backup: {}
-promises: {rto: 30s, durability: availability}
+promises: {rto: 30s}

@@ -269,7 +269,7 @@ ITEMS = (
     Item(
         "patching",
         "Security updates install themselves",
-        'Add `patch: {every: "Sun 03:00"}` to the cluster file.',
+        "Remove `patch: {every: never}` from the cluster file.",
         "patch.md",
         _check_patching,
     ),

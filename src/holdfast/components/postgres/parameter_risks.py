@@ -68,7 +68,7 @@ RISKS = (
         "archive_mode",
         other_than("off", "false", "no", "0"),
         "WAL fills the disk whenever archiving fails",
-        "add `backup: {}` under `layers` instead",
+        "write `backup: {}` under `layers` instead",
     ),
     Risk("checkpoint_timeout", above(3600), "recovery after a crash may have hours of WAL to replay"),
     Risk("max_wal_size", below(64), "PostgreSQL would write checkpoints all the time"),

@@ -100,5 +100,5 @@ def plan_restore(
 if __name__ == "__main__":
     facts = read_facts_as_root(sys.argv[1])
     if not facts.store_program:
-        sys.exit("this database has no backups: add `backup: {}` under `layers`, and apply")
+        sys.exit("this database has no backups: write `backup: {}` under `layers`, and apply")
     print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))
