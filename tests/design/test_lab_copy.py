@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.design.load import load
+from holdfast.design.load import load, tree_of
 from holdfast.model.errors import Exit
 from tests.support.cli import Desk
 
@@ -74,3 +74,15 @@ def test_a_cache_that_is_split_by_application_can_be_copied(desk: Desk) -> None:
     (desk.folder / "cluster.yaml").write_text(text)
     assert desk.holdfast("lab", "copy", "trial")[0] == Exit.OK
     assert "cache.store" in load(desk.folder / "trial/cluster.yaml").layers
+
+
+def test_production_s_keys_stay_out_of_the_lab_s_release(desk: Desk) -> None:
+    layers = "{edge: {certificate: tls/shop.crt, key: tls/shop.key}, app: {source: ., command: run, exclude: [app]}}"
+    (desk.folder / "cluster.yaml").write_text(f"name: shop\nhosts: {{a: 192.0.2.11}}\nlayers: {layers}\n")
+    (desk.folder / "tls").mkdir()
+    for name in ("shop.crt", "shop.key", "shop.key.bak"):
+        (desk.folder / "tls" / name).write_text("production's")
+    copy = desk.folder.with_name(f"{desk.folder.name}-trial") / "cluster.yaml"
+    assert desk.holdfast("lab", "copy", str(copy.parent))[0] == Exit.OK
+    spec = load(copy)
+    assert [name for name, *_ in tree_of(copy, spec, spec.sources["app"])] == ["shop.ini"]

@@ -97,6 +97,17 @@ def test_an_unfit_rollback_ends_with_the_release_that_was_live(settled: Desk) ->
     assert (settled.folder / f".holdfast/releases/{second}.tar.gz").exists()
 
 
+def test_a_rollback_that_fails_too_leaves_no_host_drained(desk: Desk) -> None:
+    # With its database gone, every release is unfit.
+    desk.monkeypatch.setattr("tests.support.cli.http_answer", lambda _body: {"error": "refused"})
+    desk.monkeypatch.setattr("holdfast.runner.converge._is_serving", lambda *_: True)
+    ended, _, said = desk.holdfast("release", "-y", "--timeout", "1")
+    assert (ended, "going back" in said, "live again" in said) == (Exit.ERROR, True, False)
+    drains = [command.split()[1:3] for command in desk.machines["a"].done if "edge-drain " in command]
+    assert drains[0][0] == "out"
+    assert set({server: action for action, server in drains}.values()) == {"back"}
+
+
 def test_a_source_that_changes_meanwhile_is_not_released(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     line = desk.line()
     monkeypatch.setattr("holdfast.workflows.release.confirm", lambda *_: desk.paint("third"))

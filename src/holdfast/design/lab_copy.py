@@ -3,16 +3,19 @@
 The copy has the same layers, but nothing that refers to production.
 """
 
+import glob
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from io import StringIO
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import PurePath
+from posixpath import normpath
 from typing import Any
 
 from holdfast.components import registry
 from holdfast.design.cache_per_app import layers_as_written
 from holdfast.design.parse import parse
+from holdfast.design.user_files import list_named_files
 from holdfast.design.yaml_editor import yaml_editor
 from holdfast.model.errors import UsageError
 from holdfast.model.mailing import mail_mode_of
@@ -70,6 +73,8 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
             options["mail"] = "catch"
         dropped_keys = registry()[layer.engine].rules.dropped_in_lab
         omitted_settings += [f"layers.{name}.{key}" for key in dropped_keys if options.pop(key, None)]
+        if patterns := list(_exclude_private_files(spec, layer, file)):
+            options["exclude"] = [*options.get("exclude", ()), *patterns]
         for key, path in _layer_paths(spec, layer):
             if key in options:
                 options[key] = _replace_values(options[key], {path: str(file.parent / path)})
@@ -97,6 +102,20 @@ def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     if len(usable_addresses) < len(address_map):
         raise UsageError(f"{network} is too small for these addresses: choose a --network as large as {spec.network}")
     return address_map
+
+
+def _exclude_private_files(spec: Spec, layer: Layer, file: PurePath) -> Iterator[str]:
+    """Yield patterns for production's keys, and their backup copies, that lie in a layer's source.
+
+    A release leaves out the files that its cluster file names, but the lab's file no longer names these.
+    """
+    if layer.name not in spec.sources:
+        return
+    source = PurePath(normpath(file.parent / spec.sources[layer.name].path))
+    for name in sorted({file.name, *list_named_files(spec, registry())}):
+        if (path := PurePath(normpath(file.parent / name))).is_relative_to(source):
+            pattern = f"./{glob.escape(str(path.relative_to(source)))}"
+            yield from (pattern, f"{pattern}[.~]*")
 
 
 def _layer_paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:

@@ -25,7 +25,7 @@ from holdfast.design.explain import Setting, list_settings
 from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
 from holdfast.design.release_records import TRIED_KEY, release_file, with_release_records
-from holdfast.design.user_files import check_user_files, login_key_findings, source_folder_findings
+from holdfast.design.user_files import check_user_files, list_named_files, login_key_findings, source_folder_findings
 from holdfast.design.validation_messages import describe_path
 from holdfast.design.vault_values import with_vault
 from holdfast.model.contract import Component
@@ -119,10 +119,8 @@ def explain(path: Path) -> tuple[Setting, ...]:
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
     """Return the files that no release may contain: the cluster file, the key files it names, and backup copies."""
-    folder, engines = file.resolve().parent, _engines(components)
-    names = {name for layer in spec.layers.values() for name in engines[layer.engine].rules.files(layer).values()}
-    names |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
-    key_files = {folder / Path(name).expanduser() for name in (*names, spec.ssh.key) if name}
+    folder = file.resolve().parent
+    key_files = {folder / Path(name).expanduser() for name in list_named_files(spec, _engines(components))}
     file_ids = set[tuple[int, int]]()
     for path in {folder / CLUSTER_FILE, folder / file.name, folder / HOST_KEYS_FILE} | key_files:
         with suppress(OSError):

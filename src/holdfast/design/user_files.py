@@ -36,6 +36,13 @@ def check_user_files(
             yield from component.rules.check_files(spec, layer, texts, now)
 
 
+def list_named_files(spec: Spec, components: Mapping[str, Component]) -> set[str]:
+    """Return the paths of the keys, passwords and other small files that a cluster file names."""
+    names = {name for layer in spec.layers.values() for name in components[layer.engine].rules.files(layer).values()}
+    names |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
+    return set(filter(None, (*names, spec.ssh.key)))
+
+
 def _split_option_key(key: str) -> list[str | int]:
     """Split the key of a nested option, such as "to.0.s3.ca", into mapping keys and list indexes.
 

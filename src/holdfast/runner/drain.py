@@ -54,18 +54,24 @@ async def undrain_members(ctx: RunContext, members: Iterable[Member]) -> None:
 
 
 @asynccontextmanager
-async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
-    """Drain a member for the duration of a block. It stays drained if that fails and it is unhealthy."""
+async def undrained_after_failure(ctx: RunContext, member: Member) -> AsyncIterator[None]:
+    """If the block fails, undrain a member that is still healthy."""
     try:
-        await drain_member(ctx, member)
-        async with AsyncExitStack() as stack:
-            for client in find_folder_clients(ctx.design, member):
-                await stack.enter_async_context(_drained_if_redundant(ctx, client))
-            yield
+        yield
     except (RunError, WireError):
         if find_drains(ctx, member) and not unhealthy_members(await observe_members(ctx, (member,))):
             await undrain_members(ctx, (member,))
         raise
+
+
+@asynccontextmanager
+async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
+    """Drain a member for the duration of a block; after a failure, only an unhealthy one stays drained."""
+    async with undrained_after_failure(ctx, member), AsyncExitStack() as stack:
+        await drain_member(ctx, member)
+        for client in find_folder_clients(ctx.design, member):
+            await stack.enter_async_context(_drained_if_redundant(ctx, client))
+        yield
     await undrain_member(ctx, member)
 
 

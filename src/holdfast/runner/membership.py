@@ -19,7 +19,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.runner import converge, removal
 from holdfast.runner.acting import act_on_hosts
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import drain_member, local_services_drained
+from holdfast.runner.drain import drain_member, local_services_drained, undrained_after_failure
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.gate import members_in_roles, observe_members, unhealthy_members, wait_for, wait_until_idle
 from holdfast.runner.plan import Change
@@ -181,15 +181,16 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
     if expel_command and not stops_first:
         await _expel(ctx, staying_members[0], expel_command, member)
     if member.host in ctx.fleet.wires:
-        if reading.state is not State.DOWN:
-            await wait_until_idle(ctx, member)
-            await drain_member(ctx, member)
         remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
         disposable_folders = engine.membership.disposable_folders(ctx.design.contexts[member])
         kept_units = [part.name for part in remaining_parts if isinstance(part, Unit)]
         draining = local_services_drained(ctx, member) if engine.membership.leaves_first else nullcontext()
-        async with draining:
-            await removal.stop_member(ctx, member, kept_units, disposable_folders)
+        async with undrained_after_failure(ctx, member):
+            if reading.state is not State.DOWN:
+                await wait_until_idle(ctx, member)
+                await drain_member(ctx, member)
+            async with draining:
+                await removal.stop_member(ctx, member, kept_units, disposable_folders)
     if expel_command and stops_first:
         await _expel(ctx, staying_members[0], expel_command, member)
 

@@ -143,7 +143,7 @@ def write_project_files(project: Project, kind: ProjectKind, file: Path, destina
     new_names = _create_missing_files(project.folder, plan.new_files)
     file.write_text(add_stamp(text), encoding="utf-8")
     show(_format_report(plan))
-    say(f"wrote {join_names([str(file), *new_names])}. Keep .holdfast/ out of git: it will hold the cluster's keys.")
+    say(f"wrote {join_names([str(file), *new_names])}. The cluster's keys will be in .holdfast/, which git ignores.")
     try:
         open_design(file)
     except SpecError as error:
