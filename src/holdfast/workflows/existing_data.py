@@ -9,7 +9,7 @@ from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, DatabaseAccess, run_script
 from holdfast.moving.inventory import measure_folder
 from holdfast.moving.uploads import UploadFolder, find_distinct_folders
-from holdfast.runner import authority
+from holdfast.runner import authority, gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import Operation, plan_backup
@@ -45,6 +45,15 @@ def make_access(cluster: Cluster, fleet: Fleet, database: Database) -> DatabaseA
     """Return the connections and credentials for logging in to an application's database."""
     password = cluster.vault.values_for(cluster.design, authority.now())[database.terms.secret(database.name)]
     return DatabaseAccess(fleet, database, password, authority_file(cluster.file))
+
+
+async def wait_for_transfers(cluster: Cluster, fleet: Fleet, database: Database) -> None:
+    """Wait while a member of the database receives a copy. Raises GateError if that makes no progress.
+
+    An import changes the schema, which can spoil a copy that is under way.
+    """
+    members = cluster.design.members_of(cluster.design.member_name_for(database.layer))
+    await gate.wait_for(cluster.make_context(fleet), members, gate.members_receiving_copy)
 
 
 async def find_existing_data(

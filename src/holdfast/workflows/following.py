@@ -45,6 +45,7 @@ from holdfast.workflows.existing_data import (
     back_up_files,
     find_existing_data,
     require_replace_option,
+    wait_for_transfers,
 )
 from holdfast.workflows.following_check import check_old_server, open_old_server, ssh_template
 from holdfast.workflows.old_cluster import copy_certificate, copy_secrets, make_cluster_import
@@ -283,5 +284,8 @@ async def _prepare_old_server(cluster: Cluster, layer: Layer, examination: Exami
 
 async def _start_copy(cluster: Cluster, live_import: LiveImport) -> None:
     """Start copying the data. Call this only after the apply has stopped the application's workers."""
+    if has_database(cluster.design, live_import.application):
+        async with cluster.require_fleet() as fleet:
+            await wait_for_transfers(cluster, fleet, find_database(cluster.design, live_import.application))
     async with open_old_server(cluster, live_import) as old_server:
         await old_server.call(Record, "start")

@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
@@ -32,6 +32,7 @@ from .facts import (
     LAST_VIEW,
     NAMES,
     OBSOLETE_DATA_FILE,
+    RUNTIME,
     SEED_PROGRESS_FILE,
     SEED_WANTED,
     SITE_CONNECTION,
@@ -51,6 +52,7 @@ from .restore_journal import read_ended_histories, read_last_restore, write_ende
 from .roles import REPLICA
 from .sizing import measure_variables, server_options
 from .state import DONE, NO_CLUSTER, RESTORED, SEED, MemberState, Restore, SeedingProgress, dump_without_none
+from .unreadable import has_two_sound_members, quarantine_unreadable_data
 
 SERVER = ("/usr/sbin/mariadbd", *NAMES.defaults_options)
 LOG_FILTER = NAMES.log_filter
@@ -69,6 +71,14 @@ INSTALL = (
     "--skip-test-db",
 )
 INSTALL_TIMEOUT_S = 3600.0
+RECOVER = ("--wsrep-recover", "--disable-log-error")
+# These options start a server that nobody can reach and that changes nothing. `SHUTDOWN_FILE` stops it again.
+SHUTDOWN_FILE = RUNTIME / "shutdown.sql"
+START_ALONE = (
+    *("--wsrep-on=OFF", "--wsrep-provider=none", "--skip-networking", "--skip-log-bin", "--skip-slave-start"),
+    *("--event-scheduler=OFF", "--default-time-zone=SYSTEM", f"--init-file={SHUTDOWN_FILE}"),
+    *(f"--socket={RUNTIME / 'alone.sock'}", f"--pid-file={RUNTIME / 'alone.pid'}"),
+)
 POLL_S, RETRY_S = 0.5, 10.0
 # A server that exits within `EARLY_EXIT_S` of its start has not joined the cluster. After `MAX_FAILED_STARTS` such
 # exits in a row, `holdfast status` reports them.
@@ -79,21 +89,22 @@ REMIND_S = 60.0
 
 def main(facts: GaleraFacts) -> None:
     """Wait for this member's turn, and exec the server to join or bootstrap. Raises HostError, OSError."""
-    failed_starts = count_failed_starts(
-        records.read_or(MemberState, facts.starting_file, MemberState()), time.monotonic()
-    )
+    previous_state = records.read_or(MemberState, facts.starting_file, MemberState())
+    failed_starts = count_failed_starts(previous_state, time.monotonic())
     starting_state = MemberState(BUSY, reason=describe_start(failed_starts))
-    publish_state(facts, starting_state)
+    # A member that could not start says so until it gets further. Otherwise each retry would look like a transfer.
+    retrying_state = previous_state if previous_state.reason.startswith("cannot start") else starting_state
+    publish_state(facts, retrying_state)
     # The marker files of an earlier start do not apply to this one.
     for path in (FORCED_BOOTSTRAP_FILE, START_EMPTY_FILE, SEED_WANTED, SST_RECEIVED_FILE, OBSOLETE_DATA_FILE):
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
     wait_for_free_space(facts)
-    publish_state(facts, starting_state)
+    publish_state(facts, retrying_state)
     initialize_if_incomplete(DATA)
     reset_replication(DATA)
     sizing_options = server_options(measure_variables(facts), read_options(facts.parameters_file))
-    cluster, position = recover_position(*sizing_options)
+    cluster, position = recover_or_rebuild(facts, sizing_options, failed_starts)
     start_position = f"{cluster}:{position}"
     own_ended_histories = read_ended_histories(facts)
     if cluster in own_ended_histories and is_restored(cluster, restore := read_last_restore()):
@@ -224,11 +235,43 @@ def reset_replication(data_dir: Path) -> None:
 
 def recover_position(*options: str) -> tuple[str, int]:
     """Return the cluster and the position of the data on this host, even after a crash. Raises HostError."""
-    result = commands.run((*SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
+    return _parse_position(commands.run((*SERVER, *RECOVER, *options), DATA_STALL))
+
+
+def _parse_position(result: commands.Result) -> tuple[str, int]:
     match = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", result.stderr)
     if not result.ok or not match:
         raise HostError(f"the data cannot be read: {extract_error(result.stderr)}")
     return match[1], int(match[2])
+
+
+def recover_or_rebuild(facts: GaleraFacts, options: Sequence[str], failed_starts: int) -> tuple[str, int]:
+    """Like `recover_position`, but replace unreadable data by an empty database if that is safe."""
+    # A recovery does not open the system tables. If every start fails beside a sound cluster, they may be damaged.
+    tries_to_start = failed_starts >= MAX_FAILED_STARTS and has_two_sound_members(facts)
+
+    def open_data(data_dir: Path) -> commands.Result:
+        argv = (*SERVER, *options, f"--datadir={data_dir}")
+        recovery = commands.run((*argv, *RECOVER), DATA_STALL)
+        if not recovery.ok or not tries_to_start:
+            return recovery
+        files.replace(SHUTDOWN_FILE, "SHUTDOWN;\n")
+        start = commands.run((*argv, *START_ALONE), DATA_STALL)
+        return recovery if start.ok else start
+
+    def install(data_dir: Path) -> None:
+        commands.run((*INSTALL, f"--datadir={data_dir}"), INSTALL_TIMEOUT_S)
+
+    try:
+        return _parse_position(open_data(DATA))
+    except HostError as error:
+        try:
+            quarantine_unreadable_data(facts, open_data, install)
+        except HostError as doubt:
+            raise HostError(f"{error}; it is not replaced automatically, as {doubt}") from doubt
+        print(f"{error}; this member gets a new copy", flush=True)
+    initialize_if_incomplete(DATA)
+    return recover_position(*options)
 
 
 def extract_error(stderr: str) -> str:
