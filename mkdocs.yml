@@ -69,6 +69,7 @@ nav:
           - Several applications: how-to/several-apps.md
           - Move a site in or out: how-to/move-in.md
           - Move a running site in: how-to/move-live.md
+          - Import a PostgreSQL database: how-to/move-in-postgres.md
           - Certificates: how-to/certificates.md
           - Mail: how-to/mail.md
           - PostgreSQL extensions: how-to/extensions.md

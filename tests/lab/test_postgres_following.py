@@ -184,14 +184,6 @@ def test_another_encoding_is_converted(pair: Pair) -> None:
     assert move.on_new("SELECT encode(name::bytea, 'hex') FROM t;") == "5a6fc3ab"
 
 
-def test_another_sort_order_is_a_warning(pair: Pair) -> None:
-    move = Move.create(*pair, "LOCALE_PROVIDER icu ICU_LOCALE 'en-US' TEMPLATE template0")
-    move.on_old("CREATE TABLE t (name text PRIMARY KEY); INSERT INTO t VALUES ('a'), ('Z');")
-    assert "sorted by code point" in move.prepare().warnings[0].problem
-    move.await_copy()
-    move.cut_over()
-
-
 def test_a_schema_change_is_reported_unless_it_leaves_no_difference(move: Move) -> None:
     move.start(ORDERS)
     move.on_old("CREATE TEMP TABLE a (); CREATE TABLE b (); DROP TABLE b; CREATE TABLE IF NOT EXISTS orders ();")

@@ -235,11 +235,11 @@ CREATE SCHEMA shop AUTHORIZATION joe;
     assert {"joe": None, "Joe": None} in translation.contents.changes.values()
 
 
-def test_unlogged_tables_become_logged_and_settings_of_the_database_are_named() -> None:
-    text = b"ALTER DATABASE old SET search_path TO shop;\nCREATE UNLOGGED TABLE public.a (n int);\n"
+def test_unlogged_tables_become_logged_and_settings_that_are_left_out_are_named() -> None:
+    text = b"ALTER DATABASE old SET work_mem TO '1GB';\nCREATE UNLOGGED TABLE public.a (n int);\n"
     translation = PostgresTranslation()
     assert run_of(translation, text + DONE) == ["CREATE TABLE public.a (n int)"]
-    assert [*translation.contents.changes.values()] == [{"search_path": None}, {"public.a": None}]
+    assert [*translation.contents.changes.values()] == [{"work_mem": None}, {"public.a": None}]
     assert translation.contents.rows == {"public.a": 0}
 
 
@@ -269,7 +269,7 @@ def test_an_archive_is_read_as_the_text_of_the_same_database() -> None:
 
 
 def test_what_was_refused_before_explains_a_failure() -> None:
-    text = b"CREATE EXTENSION postgis;\nCREATE TABLE a (x geometry);\n" + DONE
+    text = b"CREATE EXTENSION pg_buffercache;\nCREATE TABLE a (x pg_buffercache);\n" + DONE
     talk = postgres.load_dump(pieces(text), "app", replace=False)
     answer: Any = None
     for _ in range(20):
@@ -277,8 +277,8 @@ def test_what_was_refused_before_explains_a_failure() -> None:
         answer = Refusal("permission denied") if b"CREATE EXTENSION" in ask.text else ()
         if b"CREATE TABLE" in ask.text:
             break
-    with pytest.raises(DumpError, match=r"no type geometry\nrefused earlier: line 1: permission denied"):
-        talk.throw(DumpError("no type geometry"))
+    with pytest.raises(DumpError, match=r"no such type\nrefused earlier: line 1: permission denied"):
+        talk.throw(DumpError("no such type"))
 
 
 def test_a_transaction_ends_only_when_all_is_loaded() -> None:

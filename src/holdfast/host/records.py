@@ -108,7 +108,7 @@ def _load(kind: Any, data: Any, location: str) -> Any:
             _load_key(type_args[0], key, location): _load(type_args[1], item, f"{location}.{key}")
             for key, item in data.items()
         }
-    if origin in (list, tuple, frozenset, Sequence) and isinstance(data, list | tuple):
+    if origin in (list, tuple, set, frozenset, Sequence) and isinstance(data, list | tuple):
         # A tuple of fixed length has a type for each item. Other containers have one type for all items.
         has_fixed_length = origin is tuple and Ellipsis not in type_args
         kinds = type_args if has_fixed_length else type_args[:1] * len(data)

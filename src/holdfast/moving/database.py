@@ -96,7 +96,7 @@ def find_database(design: Design, application: str) -> Database:
 
 def read_dump_contents(source: InputFile, database: Database) -> DumpContents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
-    if not database.dumps.recognizes(source.first_piece()):
+    if source.path.is_dir() or not database.dumps.recognizes(source.first_piece()):
         problem = f"{source.path} is not a dump for layer {database.layer}"
         raise DumpError(f"{problem}. That layer accepts {database.dumps.format_description}")
     sizes = list[int]()

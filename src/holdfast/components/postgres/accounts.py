@@ -1,5 +1,6 @@
 """The roles that a database server should have, and the query that detects manual changes (*drift*)."""
 
+from holdfast.components.postgres.database_settings import CODE_POINT_ORDER
 from holdfast.components.postgres.defaults import list_measured_parameters, max_connections
 from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in_role
 from holdfast.components.postgres.spec import PostgresOptions
@@ -30,9 +31,11 @@ def list_roles(context: Context) -> list[dict[str, object]]:
         "rewinder": {"attributes": "LOGIN"},
         **{owner: {"attributes": "LOGIN", "connection_limit": session_limit} for owner in owners},
     }
+    collation = PostgresOptions.of(context.layer).collation
+    locale_field = {} if collation in (None, CODE_POINT_ORDER) else {"icu_locale": collation}
     roles = []
     for name, fields in fields_by_role.items():
-        database_field = {"database": name} if name in owners else {}
+        database_field = {"database": name, **locale_field} if name in owners else {}
         roles.append({"name": name, "password": value_mark(f"{secret_prefix}/{name}"), **database_field, **fields})
         if context.spec.rotation.overlaps:
             password = value_mark(new_value_name(f"{secret_prefix}/{name}"))

@@ -17,6 +17,8 @@ from holdfast.model.dump import BATCH_BYTES, STATEMENT_BYTES_MAX, DumpBuffer, Du
 
 MAGIC = b"PGDMP"
 END_MARKER = b"--\n-- PostgreSQL database dump complete\n--\n"
+# The settings that pg_restore makes, and that are not in the archive. A function may come before its tables.
+_PROLOGUE = b"SET check_function_bodies = false; SET xmloption = content; SET row_security = off;\n"
 _DAMAGED_MESSAGE = "the archive is damaged: make or copy it again"
 _CUSTOM_FORMAT = 1
 _ROWS_BLOCK, _LARGE_OBJECTS_BLOCK = 1, 3
@@ -40,6 +42,7 @@ class TocEntry:
     definition: bytes
     copy_statement: bytes
     schema: bytes
+    owner: bytes
 
 
 class _ArchiveReader:
@@ -80,7 +83,7 @@ class _ArchiveReader:
         self.read_byte()  # the revision of the format
         self._int_bytes, self._offset_bytes, archive_format = self.read_byte(), self.read_byte(), self.read_byte()
         if not _OLDEST_VERSION <= version <= _NEWEST_VERSION or archive_format != _CUSTOM_FORMAT:
-            raise DumpError("this archive has an unknown format: make the dump with pg_dump --format=plain")
+            raise DumpError("this archive has an unknown format: convert it with pg_restore --create -f old.sql")
         if version >= (1, 15):
             compression = self.read_byte()
         else:
@@ -107,11 +110,12 @@ class _ArchiveReader:
             self.read_string()  # the table access method
         if version >= (1, 16):
             self.read_int()  # relkind
-        self.skip_strings(2)  # the owner, and the flag WITH OIDS
+        owner = self.read_string() or b""
+        self.read_string()  # the flag WITH OIDS
         while self.read_string() is not None:  # the dependencies
             pass
         self.read_bytes(1 + self._offset_bytes)  # the position of the rows in the file
-        return TocEntry(dump_id, has_rows, kind, definition, copy_statement, schema)
+        return TocEntry(dump_id, has_rows, kind, definition, copy_statement, schema, owner)
 
     def read_rows(self, compression: int) -> Iterator[bytes]:
         # The rows are stored in chunks. Each is preceded by its length, and a length of 0 marks the end.
@@ -141,17 +145,20 @@ def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
     version, compression = archive.read_header()
     entries = [archive.read_entry(version) for _ in range(archive.read_int())]
     sets_search_path = any(entry.kind == "SEARCHPATH" for entry in entries)
+    yield _PROLOGUE
     for entry in entries:
         if entry.schema and not sets_search_path:
             yield b'SET search_path = "' + entry.schema.replace(b'"', b'""') + b'", pg_catalog;\n'
+        if entry.owner and entry.definition:
+            yield b'SET SESSION AUTHORIZATION "' + entry.owner.replace(b'"', b'""') + b'";\n'
         if not entry.has_rows:
             yield entry.definition
             continue
         block_type, dump_id = archive.read_byte(), archive.read_int()
         if block_type == _LARGE_OBJECTS_BLOCK or not entry.copy_statement:
-            raise DumpError("the archive has large objects or INSERT statements: make the dump with pg_dump -Fp")
+            raise DumpError("the archive has large objects or INSERT statements: make the dump with pg_dump -C")
         if (block_type, dump_id) != (_ROWS_BLOCK, entry.dump_id):
-            raise DumpError("the archive's entries are out of order: make the dump with pg_dump --format=plain")
+            raise DumpError("the archive's entries are out of order: convert it with pg_restore --create -f old.sql")
         yield entry.copy_statement
         # The rows include their end-of-data line.
         yield from archive.read_rows(compression)

@@ -19,6 +19,8 @@ _FILLED_RELATION = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval
 # A trial import tests a dump by loading it into a temporary database. pg_cron can exist in only one database, so a
 # trial import skips that extension and its tables.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
+# The extensions that only observe the server. An import may go on without them; hosters add them unasked.
+OBSERVING_EXTENSIONS = {"pg_stat_statements", "pg_buffercache", "pgstattuple", "pgaudit", "adminpack", "amcheck"}
 # The name and schema of every extension.
 EXTENSION_SCHEMAS_QUERY = """
 SELECT extname, nspname FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
@@ -75,7 +77,7 @@ def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> 
             return f"extension {name} is in schema {extension_schemas[name]}, but the dump expects it in {schema}"
         return ""
     if name and name not in catalogue(_VERSION):
-        return f"Debian has no extension {name}"
+        return f"Debian has no extension {name}: if nothing needs it, dump with --exclude-extension={name}"
     return (
         f"add {name} to the database layer's `extensions` in the cluster file, and run holdfast apply" if name else ""
     )

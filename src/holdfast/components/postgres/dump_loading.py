@@ -2,24 +2,47 @@
 
 A function that returns a `SqlScript` is a generator: it yields each query, and the caller sends back the answer.
 """
+# ruff: noqa: S608
 
+import dataclasses
+import json
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
+from functools import partial
 from hashlib import sha256
 
+from holdfast.components.postgres.database_settings import COPY_SETTINGS_QUERY
 from holdfast.components.postgres.dump_archive import MAGIC
 from holdfast.components.postgres.dump_extensions import (
     CONFIG_TABLES_QUERY,
     CRON_OBJECTS,
     EXTENSION_SCHEMAS_QUERY,
+    OBSERVING_EXTENSIONS,
     REPLACEABLE_EXTENSIONS_QUERY,
     extension_advice,
     parse_created_extension,
     parse_filled_relation,
 )
 from holdfast.components.postgres.dump_rules import DumpTranslator, is_optional_statement, leading_keywords
-from holdfast.components.postgres.dump_schemas import CLEAR_SCHEMAS_QUERY, EXTENSION_OWNED_SCHEMAS_QUERY
+from holdfast.components.postgres.dump_schemas import (
+    CLEAR_SCHEMAS_QUERY,
+    EXTENSION_OWNED_SCHEMAS_QUERY,
+    FORMER_SUFFIX,
+    RELATIONS,
+)
+from holdfast.components.postgres.import_traps import (
+    END_SESSIONS_SQL,
+    LOCALE_PREFIX,
+    SOLE_OWNER_LINE,
+    build_cluster_traps,
+    build_schema_traps,
+    build_settings_sql,
+    build_traps_query,
+    choose_settings,
+    select_traps,
+)
 from holdfast.components.postgres.names import PostgresNames
+from holdfast.components.postgres.quoting import quote_identifier, quote_literal
 from holdfast.components.postgres.service.pinned import AS_POSTGRES, SUPERUSER_SESSION
 from holdfast.model.dump import (
     TRIAL_SUFFIX,
@@ -33,6 +56,7 @@ from holdfast.model.dump import (
     Statement,
     batch_inserts,
 )
+from holdfast.model.live_import import Trap
 
 # The server's timeouts are switched off, because they must not interrupt a long load.
 _BEGIN = """
@@ -47,13 +71,28 @@ SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class
 JOIN pg_catalog.pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_IS_USER_SCHEMA} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
     WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = pg_class.oid AND deptype = 'e') ORDER BY 1
-"""  # noqa: S608
+"""
 _SCHEMAS_QUERY = (
-    "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
+    "SELECT nspname FROM pg_catalog.pg_namespace "
     f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) ORDER BY 1"
 )
-# With ``replace``, `load_dump` renames the existing schemas with this suffix, and drops them when it commits.
-_FORMER_SUFFIX = " before the import"
+# Undoes what a dump may have set that would change the meaning of Holdfast's own queries.
+_RESET_SESSION = "SET client_encoding = 'UTF8'; SET standard_conforming_strings = on; SET search_path = ''"
+# Lets the owner see all rows, until the savepoint is rolled back.
+_SHOW_ALL_ROWS = f"""SAVEPOINT all_rows; DO $$ DECLARE table_name text; BEGIN
+    FOR table_name IN SELECT name FROM {RELATIONS} WHERE relforcerowsecurity LOOP
+        EXECUTE format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', table_name);
+    END LOOP;
+END $$"""
+_TIME_ZONE_TRAP = Trap(
+    "the dump has local times ({}), but the cluster's time zone is UTC, so days would begin at other moments",
+    "set `timezone` under the database layer's `parameters`, to the old zone or to Etc/UTC, and apply",
+)
+_EXPORT_HEADER_QUERY = f"""SELECT '{SOLE_OWNER_LINE}'; SELECT '{LOCALE_PREFIX}' || datlocale FROM pg_database
+    WHERE datname = current_database(); {COPY_SETTINGS_QUERY}"""
+# Runs pg_dump from the folder $0, and inserts the results of the query $1 after the dump's \restrict line.
+_EXPORT_SCRIPT = r"""set -eo pipefail; header=$("$0/psql" -XAt -c "$1" "${@: -1}")
+"$0/pg_dump" "${@:2}" | { sed -u '/^\\restrict /q'; printf '%s\n' "$header"; cat; }"""
 # Matches a COPY statement without strings or comments. In such a statement, a semicolon can only be part of a quoted
 # name, and so cannot start a second statement.
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
@@ -67,7 +106,7 @@ _WRAPPER_CONTEXT = re.compile(
 
 def is_postgres_dump(head: bytes) -> bool:
     """Return whether the first bytes of a file are those of a PostgreSQL dump."""
-    return head.startswith(MAGIC) or b"PostgreSQL database" in head
+    return head.startswith(MAGIC) or (b"PostgreSQL database" in head and not head.startswith(b"toc.dat"))
 
 
 def read_contents(chunks: Iterable[bytes]) -> DumpContents:
@@ -77,8 +116,13 @@ def read_contents(chunks: Iterable[bytes]) -> DumpContents:
         # The translator counts the rows as they are consumed.
         for _ in statement.rows or ():
             pass
-    sort_order_note = "text is sorted by code point (Z before a) unless it has a collation"
-    translator.contents.record_change(sort_order_note, "C.UTF-8")
+    origin, record = translator.origin, translator.contents.record_change
+    for name, value in choose_settings(origin).items():
+        record("set for the database, as on the old server", f"{name} = {value}")
+    if origin.sorts_by_language:
+        record("needs the database layer's `collation`, as text is sorted by a locale", origin.locale)
+    elif not origin.locale and not origin.is_sole_owner:
+        record("not in this dump, unlike in one from pg_dump -Fc or --create", "the sort order and settings")
     return translator.contents
 
 
@@ -94,14 +138,16 @@ def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, i
     config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
     row_filters = {table: row_filter for table, row_filter, *_ in config_tables}
     skipped_names = _names_to_skip(config_tables, database)
+    yield _query(_SHOW_ALL_ROWS)
     for table in (name for name in tables if name not in skipped_names):
         # The table's name comes from the dump. It is safe here, because it has matched a pattern for identifiers.
-        query = f"SELECT count(*) FROM ONLY {table} {row_filters.get(table, '')}".rstrip()  # noqa: S608
+        query = f"SELECT count(*) FROM ONLY {table} {row_filters.get(table, '')}".rstrip()
         # The savepoint keeps a failed query from aborting the transaction in which the dump was loaded.
         yield _query("SAVEPOINT counted")
         rows = yield Query(query.encode(), may_fail=True)
         yield _query("ROLLBACK TO counted; RELEASE counted")
         counts[table] = None if isinstance(rows, Refusal) else int(rows[0][0])
+    yield _query("ROLLBACK TO all_rows")
     return counts
 
 
@@ -115,19 +161,24 @@ def require_restricted(chunks: Iterable[bytes]) -> None:
 
 
 def dump_command(names: PostgresNames) -> tuple[str, ...]:
-    """Return the command that dumps a database as plain SQL, without owners and privileges."""
+    """Return the command that dumps a database as plain SQL, with its settings but no owners or privileges."""
     exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_HOLDFAST_SCHEMA}")
-    prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SUPERUSER_SESSION}")
-    return (*prefix, f"{names.bin_dir}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *exclusions)
+    prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SUPERUSER_SESSION}", f"PGPORT={names.port}")
+    script = ("bash", "-c", _EXPORT_SCRIPT, names.bin_dir, _EXPORT_HEADER_QUERY)
+    return (*prefix, *script, "--encoding=UTF8", *exclusions)
 
 
-def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScript[SqlScript[tuple[str, ...]]]:
+def load_dump(
+    chunks: Iterable[bytes], database: str, replace: bool, *, accepts_code_points: bool = False
+) -> SqlScript[SqlScript[tuple[str, ...]]]:
     """Load a dump in an open transaction, and return a second script that commits it.
 
     With ``replace``, the commit also drops the existing contents. The second script returns a message for each
-    optional statement that the server refused.
+    optional statement that the server refused. For ``accepts_code_points``, see `build_cluster_traps`.
     """
     refusals: list[str] = []
+    translator, has_rows = DumpTranslator(), False
+    list_cluster_traps = partial(build_cluster_traps, translator.origin, accepts_code_points=accepts_code_points)
     yield _query(_BEGIN)
     yield _query(f"DROP SCHEMA IF EXISTS {_HOLDFAST_SCHEMA} CASCADE")
     dropped_extensions = (yield from _drop_extensions()) if replace else ()
@@ -135,21 +186,57 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
     extension_schemas: dict[str, str] = dict((yield from _fetch_rows(EXTENSION_SCHEMAS_QUERY)))
     skipped_names = _names_to_skip((yield from _fetch_rows(CONFIG_TABLES_QUERY)), database)
     try:
-        for statement in batch_inserts(_skip_statements(skipped_names, DumpTranslator().translate(chunks))):
+        for statement in batch_inserts(_skip_statements(skipped_names, translator.translate(chunks))):
+            if not has_rows and parse_filled_relation(statement.text):
+                # Some traps show before the rows, whose load may take hours.
+                has_rows = True
+                yield _query(f"SAVEPOINT session; {_RESET_SESSION}")
+                yield from _refuse_traps(list_cluster_traps())
+                yield _query("ROLLBACK TO session; RELEASE session")
             if not is_optional_statement(statement.text):
                 yield _confine_to_transaction(statement)
             elif problem := (yield from _try_statement(statement, extension_schemas)):
                 refusals.append(f"line {statement.line}: {problem}")
+                translator.record_lost_policy(statement.text)
     except DumpError as error:
         # A statement that was refused earlier often explains this failure.
         reason = _WRAPPER_CONTEXT.sub("", str(error))
         raise DumpError("\n".join((reason, *(f"refused earlier: {refusal}" for refusal in refusals)))) from None
+    yield _query(_RESET_SESSION)
+    yield _query(_SHOW_ALL_ROWS)
+    yield from _refuse_traps({_TIME_ZONE_TRAP: _build_time_zone_query(translator)})
+    yield _query("ROLLBACK TO all_rows")
+    yield from _refuse_traps(build_schema_traps(translator.origin) | list_cluster_traps())
+    settings = build_settings_sql(choose_settings(translator.origin), database)
+    for setting in settings:
+        yield _confine_to_transaction(Statement(setting.encode(), 0))
     for extension in dropped_extensions:
         # Recreate each dropped extension that the dump did not create, because the cluster file may require it.
-        quoted_name = _quote_identifier(extension)
+        quoted_name = quote_identifier(extension)
         create_sql = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {quoted_name} CASCADE"
         yield from _try_statement(Statement(create_sql.encode(), 0), extension_schemas)
-    return _commit_load(former_schemas, refusals)
+    return _commit_load(former_schemas, refusals, has_settings=bool(settings))
+
+
+def _refuse_traps(queries: Mapping[Trap, str]) -> SqlScript[None]:
+    """Raise DumpError if any of the queries finds its trap."""
+    for (name_lists,) in (yield from _fetch_rows(build_traps_query(queries))):
+        if traps := select_traps(queries, name_lists):
+            raise DumpError("\n".join((*(f"{trap.problem}: {trap.remedy}" for trap in traps), "nothing was changed")))
+
+
+def _build_time_zone_query(translator: DumpTranslator) -> str:
+    """Return a query for the offset of a time that the old server has printed in a zone that is otherwise unknown.
+
+    No dump has postgresql.conf. A sampled value counts only if it is found in a timestamptz column.
+    """
+    local_times = {} if "timezone" in choose_settings(translator.origin) else translator.local_times
+    return f"""SELECT substring(value, '[-+][0-9:]+$')
+        FROM json_each_text({quote_literal(json.dumps(local_times))})
+        JOIN pg_attribute ON attrelid = to_regclass(key) AND atttypid = 'timestamptz'::regtype
+        WHERE current_setting('timezone') = 'UTC' AND CASE WHEN pg_input_is_valid(value, 'timestamptz')
+            THEN query_to_xml(format('SELECT FROM %s WHERE %I = %L LIMIT 1', attrelid::regclass, attname, value),
+                false, true, '')::text <> '' END LIMIT 1"""
 
 
 def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Query:
@@ -178,24 +265,35 @@ def _skip_statements(skipped_names: Container[str], statements: Iterable[Stateme
 
 
 def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -> SqlScript[str]:
-    """Run a statement of a dump that is allowed to fail. Return a message for the user, or "" if none is needed."""
+    """Run a statement of a dump that is allowed to fail. Return a message for the user, or "" if none is needed.
+
+    Raises DumpError for an extension that the application may need, and that is missing or in another schema.
+    """
     yield _query("SAVEPOINT tried")
     answer = yield _confine_to_transaction(statement, may_fail=True)
     yield _query("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
-    advice = extension_advice(statement.text, extension_schemas)
-    if not isinstance(answer, Refusal):
-        return advice if parse_created_extension(statement.text)[0] in extension_schemas else ""
-    message = _WRAPPER_CONTEXT.sub("", answer.message)
+    extension = parse_created_extension(statement.text)[0]
+    is_refused = isinstance(answer, Refusal)
+    advice = (
+        extension_advice(statement.text, extension_schemas) if is_refused or extension in extension_schemas else ""
+    )
+    message = _WRAPPER_CONTEXT.sub("", answer.message) if isinstance(answer, Refusal) else ""
     if advice:
         # Only the first line is kept, because the hints that follow it are meant for superusers.
-        return f"{message.splitlines()[0]}: {advice}"
+        message = ": ".join((*message.splitlines()[:1], advice))
+    if message and extension and extension not in OBSERVING_EXTENSIONS:
+        raise DumpError(f"line {statement.line}: {message}; nothing was changed")
     return "" if leading_keywords(statement.text).startswith(("SET", "COMMENT")) else message
 
 
-def _commit_load(former_schemas: Iterable[str], refusals: Iterable[str]) -> SqlScript[tuple[str, ...]]:
+def _commit_load(
+    former_schemas: Iterable[str], refusals: Iterable[str], *, has_settings: bool
+) -> SqlScript[tuple[str, ...]]:
     for schema in former_schemas:
-        yield _query(f"DROP SCHEMA {_quote_identifier(schema + _FORMER_SUFFIX)} CASCADE")
+        yield _query(f"DROP SCHEMA {quote_identifier(schema + FORMER_SUFFIX)} CASCADE")
     yield _query("COMMIT")
+    if has_settings:
+        yield _query(END_SESSIONS_SQL)
     # Without ANALYZE, the first queries would be planned without statistics.
     yield _query("ANALYZE")
     return tuple(refusals)
@@ -209,7 +307,7 @@ def _drop_extensions() -> SqlScript[tuple[str, ...]]:
     """
     extensions = yield from _fetch_names(REPLACEABLE_EXTENSIONS_QUERY)
     for extension in extensions:
-        yield _query(f"DROP EXTENSION IF EXISTS {_quote_identifier(extension)} CASCADE")
+        yield _query(f"DROP EXTENSION IF EXISTS {quote_identifier(extension)} CASCADE")
     return extensions
 
 
@@ -221,11 +319,11 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
         yield _query(statement)
     for table, row_filter, is_writable, is_table in (yield from _fetch_rows(CONFIG_TABLES_QUERY)):
         if is_writable and is_table:
-            yield _query(f"DELETE FROM {table} {row_filter}")  # noqa: S608
+            yield _query(f"DELETE FROM {table} {row_filter}")
     schemas = yield from _fetch_names(_SCHEMAS_QUERY)
     for schema in schemas:
-        new_name = _quote_identifier(schema + _FORMER_SUFFIX)
-        yield _query(f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {new_name}")
+        new_name = quote_identifier(schema + FORMER_SUFFIX)
+        yield _query(f"ALTER SCHEMA {quote_identifier(schema)} RENAME TO {new_name}")
     yield _query("CREATE SCHEMA IF NOT EXISTS public")
     yield _query("GRANT USAGE ON SCHEMA public TO PUBLIC")
     return schemas
@@ -254,13 +352,9 @@ def _query(text: str) -> Query:
     return Query(text.encode())
 
 
-def _quote_identifier(text: str) -> str:
-    return '"' + text.replace('"', '""') + '"'
-
-
 DUMPS = Dumps(
     recognizes=is_postgres_dump,
-    format_description="pg_dump output in plain or custom format",
+    format_description="pg_dump output in plain or custom format; convert others with pg_restore --create -f old.sql",
     export_command="pg_dump -Fc NAME",
     import_bytes_per_s=3.8e6,
     read=read_contents,
@@ -270,3 +364,5 @@ DUMPS = Dumps(
     make_portable=require_restricted,
     server_address=b"SELECT pg_catalog.host(pg_catalog.inet_server_addr())",
 )
+# For a layer with `collation: C.UTF-8`.
+CODE_POINT_DUMPS = dataclasses.replace(DUMPS, load=partial(load_dump, accepts_code_points=True))

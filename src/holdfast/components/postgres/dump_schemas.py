@@ -1,5 +1,16 @@
-"""Queries that empty a database before an import, whether from a dump or by replication from a running server."""
+"""Queries that list a database's relations, or empty it before an import from a dump or from a running server."""
+# ruff: noqa: S608
 
+# A dump that replaces the existing schemas first renames them with this suffix, and drops them when it commits.
+FORMER_SUFFIX = " before the import"
+# Everything that a live import creates has a name with this prefix.
+NAME_PREFIX = "holdfast_import_"
+# The application's relations, with their qualified ``name``. Those of extensions and of Holdfast are left out.
+RELATIONS = f"""(SELECT pg_class.*, pg_class.oid::regclass::text AS name
+    FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+    WHERE nspname !~ '^(pg_|{NAME_PREFIX}|holdfast$|information_schema$)|{FORMER_SUFFIX}$' AND NOT EXISTS (
+        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = pg_class.oid AND deptype = 'e')
+) AS relation"""
 # The schemas that cannot be dropped without dropping an extension.
 EXTENSION_OWNED_SCHEMAS_QUERY = """
 SELECT extnamespace FROM pg_extension
@@ -17,4 +28,4 @@ WHERE namespace.oid IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) AND pg_has_role(nspowne
     AND deptype = 'n' AND type <> 'extension' AND NOT EXISTS (SELECT FROM pg_depend
         WHERE classid = dependency.classid AND objid = dependency.objid AND objsubid = 0 AND deptype IN ('e', 'i'))
 ORDER BY objid
-"""  # noqa: S608
+"""

@@ -1,6 +1,7 @@
-"""Split the text of a PostgreSQL dump into statements and rows.
+"""Split the text of a PostgreSQL dump into statements and rows, by the lexical rules of PostgreSQL's manual.
 
-The dump is never passed to psql, so the meta-commands in it are never run.
+The dump is never passed to psql, so the meta-commands in it are never run. A library cannot replace this module: a
+live import runs it on servers, which have only the standard library. What a statement means is left to the server.
 """
 
 import re
@@ -8,20 +9,26 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.model.dump import DumpBuffer, DumpError, Statement
 
-# The patterns avoid possessive groups, such as (…)*+, because Debian 12's Python 3.11.2 matches them incorrectly.
-STRING = rb"[eE]'[^'\\]*+(?:\\.[^'\\]*+)*'|'[^']*+'"
-# Matches ordinary text, strings and quoted names. It stops at a semicolon, a comment or a dollar quote.
-_PLAIN = re.compile(
-    rb"(?:[^'\"$/;eE-]++|" + STRING + rb'|"[^"]*+"'
-    rb"|[eE](?=[^'])|-(?=[^-])|/(?=[^*])|\$(?=[^$A-Za-z_])){0,9999}",
-    re.DOTALL,
+# Matches a semicolon, or a token in which a semicolon is only text. A token that is cut off extends to the end.
+# There are no possessive groups, such as (…)*+, because Debian 12's Python 3.11.2 matches them incorrectly.
+_TOKEN = re.compile(
+    rb"""(?=[-;/'"$eE]) (?:
+        ; | --[^\n\r]*+ | /\*
+        | '[^']*+'? | "[^"]*+"?
+        | (?<![\w$\x80-\xff]) (?:  # not inside a name
+            [eE]' [^'\\]*+ (?: (?:\\.|'') [^'\\]*+ )* (?:'|\\?\Z)
+            | (?P<tag> \$ (?:[A-Za-z_\x80-\xff][\w\x80-\xff]*+)? \$ ) .*? (?:(?P=tag)|\Z)
+        )
+    )""",
+    re.DOTALL | re.VERBOSE,
 )
-_DOLLAR_TAG = re.compile(rb"\$(?:[A-Za-z_]\w*)?\$")
-_COPY_FROM_STDIN = re.compile(rb"COPY\b.*\bFROM\s+stdin\b", re.IGNORECASE | re.DOTALL)
-_ATOMIC = re.compile(rb"\bBEGIN\s+ATOMIC\b", re.IGNORECASE)
-_RULE = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+)?RULE\b", re.IGNORECASE)
-# The number of bytes that must be read ahead to recognise the tag of a dollar quote.
-_TAG_BYTES = 64
+_COMMENT_DELIMITER = re.compile(rb"/\*|\*/")
+_FILLERS = {b'"': b'"', b"-": b" ", b"/": b" ", b";": b";"}
+# These patterns are for the result of `mask`.
+_COPY_FROM_STDIN = re.compile(rb"\bFROM\s+stdin\b", re.IGNORECASE)
+_ATOMIC_BODY = re.compile(
+    rb"CREATE\s+(?:OR\s+REPLACE\s+)?(?:FUNCTION|PROCEDURE)\b.*?[\s)]BEGIN\s+ATOMIC\s(.*)", re.IGNORECASE | re.DOTALL
+)
 
 
 def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
@@ -39,55 +46,69 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
         line, prefix = dump.line, dump.buffer[dump.position : dump.position + 2]
         if prefix == b"--" or prefix.startswith(b"\\"):
             yield Statement(dump.take_line(), line)
-        elif prefix == b"/*":
-            dump.take_to(dump.find_end(b"*/", 2))
-        else:
-            statement = dump.take_to(_statement_length(dump))
-            dump.take(1)  # the semicolon
-            if _COPY_FROM_STDIN.match(statement[:10_000]):
-                # The rows begin on the next line.
-                dump.take_line()
-                dump.take(1)
-                yield Statement(statement, line, _read_copy_rows(dump))
-            elif statement:
-                yield Statement(statement, line)
-
-
-def _statement_length(dump: DumpBuffer) -> int:
-    """Return the length of the next statement; -1 if it is unterminated."""
-    offset = 0
-    while True:
-        offset = dump.skip_matches(_PLAIN, offset)
-        if len(dump) - offset < _TAG_BYTES and dump.read_more():
             continue
-        lookahead = dump.buffer[dump.position + offset : dump.position + offset + _TAG_BYTES]
-        # `_PLAIN` stops at a quote if the closing quote has not been read yet. It is retried with more data.
-        is_at_open_quote = lookahead.startswith((b"'", b'"'))
-        if lookahead.startswith(b";"):
-            if not _is_unfinished(dump.buffer[dump.position : dump.position + offset]):
-                return offset
-            offset += 1
-        elif not lookahead or (is_at_open_quote and not dump.read_more()):
-            return -1
-        elif lookahead.startswith(b"--"):
-            offset = dump.find(b"\n", offset)
-        elif lookahead.startswith(b"/*"):
-            offset = dump.find_end(b"*/", offset + 2)
-        elif tag := _DOLLAR_TAG.match(lookahead):
-            offset = dump.find_end(tag[0], offset + len(tag[0]))
-        elif not is_at_open_quote:
-            offset += 1
-        if offset < 0:
-            return -1
+        find_end = _find_comment_end if prefix == b"/*" else _find_statement_end
+        # The search starts again after each read. That stays cheap, because each read doubles the buffer.
+        while (end := find_end(dump.buffer, dump.position)) < 0 and dump.read_more():
+            pass
+        text = dump.take_to(end - dump.position).removesuffix(b";")
+        if text[:4].upper() == b"COPY" and _COPY_FROM_STDIN.search(mask(text)):
+            # The rows begin on the next line.
+            dump.take_line()
+            dump.take(1)
+            yield Statement(text, line, _read_copy_rows(dump))
+        elif text and prefix != b"/*":
+            yield Statement(text, line)
+
+
+def mask(statement: bytes) -> bytes:
+    """Return a statement in which patterns can find only keywords, plain names and punctuation.
+
+    Every byte of a string becomes ', of a quoted name ", and of a comment a space. All offsets stay the same.
+    """
+    masked = bytearray(statement)
+    for start, end in _find_tokens(statement, 0):
+        masked[start:end] = _FILLERS.get(statement[start : start + 1], b"'") * (end - start)
+    return bytes(masked)
+
+
+def _find_tokens(text: bytes, position: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of each semicolon, string, quoted name and comment."""
+    while token := _TOKEN.search(text, position):
+        start, position = token.span()
+        if text.startswith(b"/*", start):
+            end = _find_comment_end(text, start)
+            position = end if end >= 0 else len(text)
+        yield start, position
+
+
+def _find_comment_end(text: bytes, start: int) -> int:
+    """Return the offset after a block comment, which may contain others; -1 if it is cut off."""
+    depth = 0
+    for delimiter in _COMMENT_DELIMITER.finditer(text, start):
+        depth += 1 if delimiter[0] == b"/*" else -1
+        if not depth:
+            return delimiter.end()
+    return -1
+
+
+def _find_statement_end(text: bytes, start: int) -> int:
+    """Return the offset after the semicolon that ends a statement; -1 if it is cut off."""
+    for token_start, token_end in _find_tokens(text, start):
+        if text.startswith(b";", token_start) and not _is_unfinished(text[start:token_start]):
+            return token_end
+    return -1
 
 
 def _is_unfinished(text: bytes) -> bool:
-    """Return whether the semicolon after ``text`` is inside a BEGIN ATOMIC block or the action list of a rule."""
+    """Return whether the semicolon after ``text`` is inside a BEGIN ATOMIC body or the action list of a rule."""
     if text[:6].upper() != b"CREATE":
         return False
-    if _ATOMIC.search(text):
-        return not text.endswith(b"\nEND")
-    return _RULE.match(text) is not None and text.count(b"(") != text.count(b")")
+    masked = mask(text)
+    if body := _ATOMIC_BODY.match(masked):
+        # Unlike the END of a CASE, that of the body stands alone between two semicolons.
+        return body[1].rpartition(b";")[2].strip().upper() != b"END"
+    return masked.count(b"(") > masked.count(b")")
 
 
 def _read_copy_rows(dump: DumpBuffer) -> Iterator[bytes]:

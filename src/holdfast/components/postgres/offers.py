@@ -5,9 +5,10 @@ Each `Offer` has *terms*: the details that another component needs in order to u
 
 from collections.abc import Mapping
 
+from holdfast.components.postgres.database_settings import CODE_POINT_ORDER
 from holdfast.components.postgres.defaults import INITDB_FORMAT, list_staging_settings, max_connections
 from holdfast.components.postgres.dialect import DIALECT
-from holdfast.components.postgres.dump_loading import DUMPS, dump_command
+from holdfast.components.postgres.dump_loading import CODE_POINT_DUMPS, DUMPS, dump_command
 from holdfast.components.postgres.names import ACCOUNT, COPY_LAUNCHER, NAMESPACE, PostgresNames, stand_in_role
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.alert import Alert
@@ -47,12 +48,12 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         dialect=DIALECT,
         default_port=5432,
         relay="postgres relay",
-        dumps=DUMPS,
+        dumps=CODE_POINT_DUMPS if options.collation == CODE_POINT_ORDER else DUMPS,
         dump_command=dump_command(names),
         import_account=names.program("import_account"),
         following=Following(
             f"{__package__}.service.following:PostgresFollower",
-            (("bin_dir", names.bin_dir), ("port", str(names.port))),
+            (("bin_dir", names.bin_dir), ("port", str(names.port)), ("collation", options.collation or "")),
             follows_clusters=True,
         ),
         max_sessions=max_connections(options),

@@ -9,7 +9,7 @@ that, the script runs in an empty schema. The steps form one transaction, so no 
 3. The extension is moved into the original schema, which gets its name back.
 """
 
-from .roles import quote_literal
+from holdfast.components.postgres.quoting import quote_literal
 
 _PROLOGUE = """
 BEGIN;

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.components.postgres.quoting import quote_identifier
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import retry_call
@@ -19,7 +20,7 @@ from holdfast.model.stored_keys import stored_keys
 from .clean_schema import in_clean_schema
 from .facts import MemberFacts, read_facts
 from .pinned import SUPERUSER_SESSION
-from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, quote_identifier
+from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S
 from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0

@@ -14,23 +14,17 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from holdfast.components.postgres.dump_schemas import NAME_PREFIX, RELATIONS
+from holdfast.components.postgres.import_traps import choose_settings
+from holdfast.components.postgres.quoting import quote_literal
 from holdfast.host import records
 from holdfast.host.errors import HostError
 from holdfast.model.live_import import Examination, Fence, FollowJob, FollowState, Shell
 
 from . import following_checksums as checksums
 from . import following_target as target_sql
-from .following_source import (
-    IS_FENCED,
-    NAME_PREFIX,
-    RELATIONS,
-    Source,
-    build_fence,
-    build_is_published_sql,
-    import_name,
-)
-from .following_traps import UNREPLICATED_DATA, examine, find_traps
-from .roles import quote_literal
+from .following_source import IS_FENCED, Source, build_fence, build_is_published_sql, import_name
+from .following_traps import UNREPLICATED_DATA, examine, find_traps, read_origin
 
 CATCH_UP_TIMEOUT_S = 120.0
 # How long `follow` waits for the marker that it has just written. After that, it computes the lag from an older one.
@@ -147,6 +141,8 @@ class PostgresFollower:
         # Vacuum the new tables now. Otherwise autovacuum would do so later, and hold locks that `drain` and `stop`
         # need.
         self.target.run_as_owner(f"VACUUM ANALYZE; {script}", SCAN_TIMEOUT_S)
+        if "client_encoding" in (settings := choose_settings(read_origin(self.old, self.source))):
+            self.target.run_as_owner(target_sql.build_configure_sql(settings, self.job.database))
         self._catch_up()
         return build_fence(self.source, self.name)
 
@@ -195,6 +191,10 @@ class PostgresFollower:
             create_slot = f"SELECT pg_create_logical_replication_slot('{self.name}', 'pgoutput');"
             self.old.run(self.source.sql(f"SET lock_timeout = 0; SET statement_timeout = '45s'; {create_slot}"))
         self.target.run_as_owner(target_sql.build_load_sql(self.name, self._dump_schema()), 600.0)
+        settings = choose_settings(read_origin(self.old, self.source))
+        # The first copy would read its rows in this encoding, so `prepare_cutover` sets it.
+        settings.pop("client_encoding", None)
+        self.target.run_as_owner(target_sql.build_configure_sql(settings, self.job.database))
         self.target.run_as_superuser(target_sql.build_subscribe_sql(self.job))
 
     def _dump_schema(self) -> list[str]:

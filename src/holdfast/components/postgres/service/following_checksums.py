@@ -10,8 +10,10 @@ servers agree on it, or if its copy changes between two passes, which shows that
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from .following_source import KEY_COLUMNS, RELATIONS
-from .roles import quote_identifier
+from holdfast.components.postgres.dump_schemas import RELATIONS
+from holdfast.components.postgres.quoting import quote_identifier
+
+from .following_source import KEY_COLUMNS
 
 # One bit mask for each pass. A row's group is the hash of its key ANDed with the mask, so more bits make smaller
 # groups. With 63 bits, a group is a single row.

@@ -7,12 +7,13 @@ once the cluster takes over. Everything that an import creates, on either server
 
 from dataclasses import dataclass
 
+from holdfast.components.postgres.dump_schemas import NAME_PREFIX, RELATIONS
+from holdfast.components.postgres.quoting import quote_identifier, quote_literal
 from holdfast.model.live_import import Command, Fence, FollowJob, SourceChange
 
-from .roles import make_verifier, quote_identifier, quote_literal
+from .roles import make_verifier
 from .sessions import PSQL_OPTIONS, SUPERUSER
 
-NAME_PREFIX = "holdfast_import_"
 # With these settings, every server converts a given value to the same text.
 TEXT_SETTINGS = "-c TimeZone=UTC -c lc_monetary=C"
 # The equivalent of `pinned.SUPERUSER_SESSION` for the old server, whose version may be as low as 14.
@@ -31,12 +32,6 @@ SOURCE_SESSION = " ".join((*(f"-c {setting}" for setting in _SESSION_SETTINGS), 
 # - A session can override default_transaction_read_only.
 FENCE_LIBRARY = "this database has moved to a Holdfast cluster"
 
-# The application's relations, with their qualified ``name``. Those of extensions and of Holdfast are left out.
-RELATIONS = f"""(SELECT pg_class.*, pg_class.oid::regclass::text AS name
-    FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
-    WHERE nspname !~ '^(pg_|{NAME_PREFIX}|holdfast$|information_schema$)' AND NOT EXISTS (
-        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = pg_class.oid AND deptype = 'e')
-) AS relation"""
 # The columns of the key by which replication finds a row of ``relation``; NULL if there is none.
 KEY_COLUMNS = """(SELECT indkey FROM pg_index WHERE indrelid = relation.oid AND indisvalid AND indimmediate
     AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)::int2[]"""

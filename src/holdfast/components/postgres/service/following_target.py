@@ -7,23 +7,28 @@ too. The superuser only creates, watches and drops the subscription.
 
 import re
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 
-from holdfast.components.postgres.dump_schemas import CLEAR_SCHEMAS_QUERY, EXTENSION_OWNED_SCHEMAS_QUERY
+from holdfast.components.postgres.dump_schemas import (
+    CLEAR_SCHEMAS_QUERY,
+    EXTENSION_OWNED_SCHEMAS_QUERY,
+    RELATIONS,
+)
 from holdfast.components.postgres.dump_text import split_statements
+from holdfast.components.postgres.import_traps import END_SESSIONS_SQL, build_settings_sql
+from holdfast.components.postgres.quoting import quote_identifier, quote_literal
 from holdfast.host.errors import HostError
 from holdfast.model.dump import DumpError
 from holdfast.model.live_import import Command, FollowJob, Shell
 
-from .following_source import RELATIONS, SOURCE_SESSION, TEXT_SETTINGS, import_name
+from .following_source import SOURCE_SESSION, TEXT_SETTINGS, import_name
 from .pinned import SUPERUSER_SESSION
-from .roles import quote_identifier, quote_literal
 from .sessions import PSQL_OPTIONS, SUPERUSER
 
 # Statements that the database's owner may not be allowed to run, and whose errors are ignored. `following_traps.py`
-# warns the operator in advance if the old database has such policies or event triggers.
+# has refused the old database if such a policy matters, and has warned of event triggers.
 _OPTIONAL_STATEMENT = re.compile(r"SET |COMMENT ON |CREATE POLICY |(CREATE|ALTER) EVENT TRIGGER ")
 _SKIPPED_STATEMENT = re.compile(r"--|\\|ALTER TABLE ONLY .* REPLICA IDENTITY FULL$")
 
@@ -144,6 +149,12 @@ END $$;
 {build_for_each_sql(create_triggers)}
 CALL {name}.set_open(false);
 COMMIT;"""
+
+
+def build_configure_sql(settings: Mapping[str, str], database: str) -> str:
+    """Return the statements that store settings in the database, and make the application's sessions use them."""
+    statements = "".join(_confine_to_transaction(build_settings_sql(settings, database)))
+    return f"{statements} {END_SESSIONS_SQL};" if settings else ""
 
 
 def build_subscribe_sql(job: FollowJob) -> str:

@@ -1,5 +1,7 @@
 """Check whether an old database can be imported by logical replication. Nothing is changed.
 
+The traps that a dump has too are in `import_traps.py`.
+
 A `Trap` is a property of the old database that endangers the import, together with its remedy. The *cutover* is the
 end of the import, when the application switches to the cluster. The old database is then *fenced*: it refuses logins.
 """
@@ -7,8 +9,16 @@ end of the import, when the application switches to the cluster. The old databas
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from holdfast.components.postgres import import_traps
+from holdfast.components.postgres.database_settings import (
+    CODE_POINT_ORDER,
+    PORTABLE_SETTINGS,
+    STORED_SETTINGS,
+    VALUE_AS_SQL,
+)
+from holdfast.components.postgres.dump_schemas import NAME_PREFIX, RELATIONS
 from holdfast.host import records
 from holdfast.host.errors import HostError
 from holdfast.model.live_import import Command, Examination, FollowJob, Shell, SourceChange, Trap
@@ -17,8 +27,6 @@ from .following_source import (
     IDENTITY_IS_GENERATED,
     IS_FENCED,
     KEY_COLUMNS,
-    NAME_PREFIX,
-    RELATIONS,
     Source,
     build_fence_bypass_sql,
     build_publication_change,
@@ -37,7 +45,6 @@ LOOPBACK = "127.0.0.1"
 USE_DUMP_REMEDY = "import a dump instead"
 _ADD_KEY_REMEDY = "add a primary key, such as: ALTER TABLE … ADD id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY"
 _TABLES = f"SELECT name FROM {RELATIONS} WHERE relkind = 'r'"
-_HAS_ROLE_POLICY = "oid IN (SELECT polrelid FROM pg_policy WHERE polroles <> '{0}')"
 
 # The following dicts map each trap to a query that returns the names of the affected objects. A trap applies if its
 # query returns any rows. The names then replace the {} in the trap's text.
@@ -61,8 +68,6 @@ _REFUSALS = {
          "enable them without ALWAYS or REPLICA"):
         f"""{_TABLES} AND oid IN (SELECT tgrelid FROM pg_trigger WHERE tgenabled IN ('A', 'R')
             UNION SELECT ev_class FROM pg_rewrite WHERE ev_enabled IN ('A', 'R'))""",
-    Trap("forced row security depends on roles, which are not imported: {}", "write the policies for PUBLIC"):
-        f"{_TABLES} AND relforcerowsecurity AND {_HAS_ROLE_POLICY}",
     Trap("the application's account cannot create foreign servers: {}", f"drop them, or {USE_DUMP_REMEDY}"):
         "SELECT srvname FROM pg_foreign_server",
     Trap("subscriptions would write to the database after the cutover: {}", "disable them"): (
@@ -80,21 +85,8 @@ _REFUSALS = {
 _WARNINGS = {
     Trap("these tables have no key, so each replicated UPDATE or DELETE needs a full scan: {}", _ADD_KEY_REMEDY):
         f"{_TABLES} AND {KEY_COLUMNS} IS NULL AND reltuples > 10000",
-    Trap("the application will own these tables, and so bypass their row security: {}",
-         "if it relies on the policies, run ALTER TABLE … FORCE ROW LEVEL SECURITY"):
-        f"{_TABLES} AND relrowsecurity AND NOT relforcerowsecurity",
-    Trap("these tables have policies for specific roles, which are not imported: {}", "write them for PUBLIC"):
-        f"{_TABLES} AND NOT relforcerowsecurity AND {_HAS_ROLE_POLICY}",
     Trap("event triggers are left out: {}", "check that the application works without them"):
         f"SELECT evtname FROM pg_event_trigger WHERE NOT evtname ^@ '{NAME_PREFIX}'",
-    Trap("settings of the database and of roles are left out: {}", "set them under the layer's `parameters`"):
-        f"""SELECT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting
-        WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-        AND NOT setrole::regrole::text ^@ '{NAME_PREFIX}'""",
-    Trap("text will be sorted by code point (Z before a), not as in {}", "use COLLATE where the order matters"): (
-        """SELECT datcollate FROM pg_database WHERE datname = current_database()
-        AND (datcollate !~ '^(C|POSIX)($|\\.)' OR to_jsonb(pg_database) ->> 'datlocprovider' = 'i')"""
-    ),
     Trap("the encoding {} allows text that is not UTF-8, which would stop the copy", "correct such text first"):
         "SELECT getdatabaseencoding() WHERE getdatabaseencoding() = 'SQL_ASCII'",
     Trap("materialized views are refreshed shortly before the cutover, not copied: {}", "refresh them again later"):
@@ -128,6 +120,32 @@ _SERVER_SQL = f"""SELECT json_build_object(
 _CONTENTS_SQL = f"""SELECT json_build_object(
     'size_bytes', pg_database_size(current_database()), 'table_count', (SELECT count(*) FROM ({_TABLES}) AS tables),
     'extensions', (SELECT json_object_agg(extname, extnamespace::regnamespace) FROM pg_extension));"""
+# Returns an `Origin`. In ``settings``, a later row overrides an earlier one. The values that initdb usually writes
+# into postgresql.conf are left out, because the cluster has them too.
+_ORIGIN_SQL = f"""WITH holders (oid) AS (
+    SELECT relowner FROM {RELATIONS} WHERE relkind IN ('r', 'p', 'v', 'm')
+    UNION SELECT (aclexplode(relacl)).grantee FROM {RELATIONS}
+    UNION SELECT (aclexplode(attacl)).grantee FROM {RELATIONS} JOIN pg_attribute ON attrelid = oid
+    UNION SELECT setrole FROM {STORED_SETTINGS} WHERE setrole <> 0 AND setdatabase <> 0
+        AND name ~* '^({PORTABLE_SETTINGS})$'),
+settings (role, name, value) AS (
+    (SELECT '', name, setting FROM pg_file_settings WHERE applied AND name ~* '^({PORTABLE_SETTINGS})$'
+        AND lower(setting) NOT IN ('iso, mdy', 'etc/utc', 'utc', 'pg_catalog.english'))
+    UNION ALL (SELECT CASE WHEN setrole = 0 THEN '' ELSE pg_get_userbyid(setrole) END, name, value
+        FROM {STORED_SETTINGS} ORDER BY setdatabase))
+SELECT json_build_object('has_all_roles', true, 'encoding', getdatabaseencoding(),
+    'roles', ARRAY(SELECT 'public' FROM holders WHERE oid = 0 UNION SELECT rolname FROM pg_roles
+        WHERE oid IN (TABLE holders) OR rolcanlogin AND NOT rolsuper AND NOT rolname ^@ '{NAME_PREFIX}'
+        AND (pg_has_role(oid, 'pg_read_all_data', 'MEMBER')
+            OR EXISTS (SELECT FROM holders WHERE oid <> 0 AND pg_has_role(pg_roles.oid, oid, 'MEMBER')))),
+    'function_owners', ARRAY(SELECT DISTINCT pg_get_userbyid(proowner) FROM pg_proc
+        WHERE prosecdef AND NOT pronamespace::regnamespace::text ^@ '{NAME_PREFIX}'),
+    'schemas', ARRAY(SELECT nspname FROM pg_namespace WHERE nspname <> 'public'),
+    'locale', (SELECT coalesce(row ->> 'datlocale', row ->> 'daticulocale', datcollate)
+        FROM pg_database, to_jsonb(pg_database) AS row WHERE datname = current_database()),
+    'settings', (SELECT coalesce(json_object_agg(role, by_name), '{{}}') FROM (
+        SELECT role, json_object_agg(lower(name), {VALUE_AS_SQL} ORDER BY position) AS by_name
+        FROM (SELECT *, row_number() OVER () AS position FROM settings) AS numbered GROUP BY role) AS by_role));"""
 _CLUSTER_SQL = """SELECT json_build_object(
     'version', current_setting('server_version_num')::int / 10000,
     'system_identifier', (SELECT system_identifier::text FROM pg_control_system()),
@@ -194,14 +212,19 @@ def examine(job: FollowJob, old: Shell, target: Target) -> Examination:
         trap = Trap(f"a live import supports only PostgreSQL {OLDEST_VERSION} to {cluster.version}", USE_DUMP_REMEDY)
         return Examination(source.database, source.port, summary, 0, refusals=(trap,))
     contents = records.parse(OldContents, old.run(source.sql(_CONTENTS_SQL)))
-    refusals = _REFUSALS | _build_job_refusals(job, server, cluster)
+    origin = read_origin(old, source)
+    refusals = _REFUSALS | _build_job_refusals(job, server, cluster) | import_traps.build_schema_traps(origin)
     return Examination(
         source.database,
         source.port,
         f"{summary}, {contents.table_count} tables",
         contents.size_bytes,
-        refusals=(*find_traps(old, source, refusals, _FIND_INCOMPARABLE_SQL), *_check_extensions(contents, cluster)),
-        warnings=find_traps(old, source, _WARNINGS),
+        refusals=(
+            *find_traps(old, source, refusals, _FIND_INCOMPARABLE_SQL),
+            *_check_extensions(contents, cluster),
+            *_check_cluster(origin, target),
+        ),
+        warnings=(*find_traps(old, source, _WARNINGS), *_check_settings(origin)),
         changes=(
             *_plan_settings(old, source, server),
             build_publication_change(source, job, cluster.system_identifier),
@@ -213,14 +236,26 @@ def examine(job: FollowJob, old: Shell, target: Target) -> Examination:
 
 def find_traps(old: Shell, source: Source, queries: Mapping[Trap, str], preparation: str = "") -> tuple[Trap, ...]:
     """Return the traps whose queries find objects, with the names of those objects. Raises HostError."""
-    arrays = ", ".join(f"ARRAY({query})" for query in queries.values())
-    script = f"SET default_transaction_read_only = on; {preparation} SELECT json_build_array({arrays});"
-    name_lists = records.parse(list[list[str]], old.run(source.sql(script)))
-    return tuple(
-        replace(trap, problem=trap.problem.format(", ".join(sorted(set(names)))))
-        for trap, names in zip(queries, name_lists, strict=False)
-        if names
-    )
+    script = f"SET default_transaction_read_only = on; {preparation} {import_traps.build_traps_query(queries)}"
+    return import_traps.select_traps(queries, records.parse(list[list[str]], old.run(source.sql(script))))
+
+
+def read_origin(old: Shell, source: Source) -> import_traps.Origin:
+    """Return the roles, settings and locale of the old database. Raises HostError."""
+    return records.parse(import_traps.Origin, old.run(source.sql(_ORIGIN_SQL)))
+
+
+def _check_cluster(origin: import_traps.Origin, target: Target) -> tuple[Trap, ...]:
+    accepts_code_points = target.job.settings.get("collation") == CODE_POINT_ORDER
+    queries = import_traps.build_cluster_traps(origin, accepts_code_points=accepts_code_points)
+    output = target.run_as_owner(import_traps.build_traps_query(queries))
+    return import_traps.select_traps(queries, records.parse(list[list[str]], output))
+
+
+def _check_settings(origin: import_traps.Origin) -> Iterator[Trap]:
+    if names := [name for name in origin.find_values(".*") if not import_traps.is_setting_kept(name)]:
+        problem = f"settings of the database and of roles are left out: {', '.join(names)}"
+        yield Trap(problem, "set them under the layer's `parameters`")
 
 
 def _choose_database(job: FollowJob, server: OldServer) -> str:

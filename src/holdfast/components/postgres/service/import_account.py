@@ -9,19 +9,21 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+from holdfast.components.postgres.database_settings import LOCALE_OPTIONS_QUERY
+from holdfast.components.postgres.quoting import quote_literal
 from holdfast.host import records
 from holdfast.host.errors import HostError
 
 from . import extensions
 from .dropped_tables import TRIAL_SUFFIX
 from .facts import MemberFacts, read_facts
-from .roles import make_verifier, quote_literal
+from .roles import make_verifier
 from .sessions import member_sql
 
 TIMEOUT_S = 120.0
 CREATE_SQL = """
 CREATE ROLE :"name" LOGIN PASSWORD {};
-CREATE DATABASE :"name" OWNER :"name" TEMPLATE template0;
+CREATE DATABASE :"name" OWNER :"name" TEMPLATE template0 :locale_options;
 REVOKE ALL ON DATABASE :"name" FROM PUBLIC;
 """
 # The owner may have marked its database as a template. That mark is removed first, because it would prevent the drop.
@@ -38,7 +40,8 @@ def create(facts: MemberFacts, name: str, password: str) -> None:
     """Create the role and its database, with the extensions listed in the cluster file. Raises HostError, OSError."""
     drop(facts, name)
     verifier = make_verifier(password, secrets.token_bytes(16))
-    member_sql(facts, CREATE_SQL.format(quote_literal(verifier)), TIMEOUT_S, name=name)
+    locale_options = member_sql(facts, LOCALE_OPTIONS_QUERY, TIMEOUT_S, name=name.removesuffix(TRIAL_SUFFIX))
+    member_sql(facts, CREATE_SQL.format(quote_literal(verifier)), TIMEOUT_S, name=name, locale_options=locale_options)
     if (file := Path(facts.roles_file).with_name("extensions.json")).exists():
         listed_extensions = records.read(list[extensions.RequiredExtension], file)
         # pg_cron can exist in only one database.

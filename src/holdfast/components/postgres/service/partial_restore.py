@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.components.postgres.database_settings import COPY_SETTINGS_QUERY, LOCALE_OPTIONS_QUERY
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
@@ -88,11 +89,12 @@ AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM
     OR (other.oid, candidate.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = candidate.tableoid)))
 ORDER BY candidate.oid;
 """
-# The CREATE DATABASE options for a SQL_ASCII database, whose text cannot be converted; no row for other encodings.
-SQL_ASCII_OPTIONS_SQL = """
-SELECT format('ENCODING SQL_ASCII LOCALE_PROVIDER libc LC_COLLATE %L LC_CTYPE %L', datcollate, datctype)
-FROM pg_database WHERE datname = :'name' AND pg_encoding_to_char(encoding) = 'SQL_ASCII';
-"""
+# Counts rows that row security would hide from the table's owner, too.
+COUNT_SQL = r"""BEGIN;
+SELECT format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', oid::regclass) FROM pg_class
+WHERE oid = :'table'::regclass AND relforcerowsecurity \gexec
+SELECT count(*) FROM :table;
+ROLLBACK;"""
 # The non-empty tables that the given pg_dump options exclude. These tables belong to extensions, but a user may have
 # added rows to them.
 EXCLUDED_TABLES_SQL = """
@@ -118,7 +120,7 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
     variables = {"loading": LOADING_DATABASE, "target": target, "owner": owner}
     sql(production_data, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
     create_sql = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
-    encoding_options = sql(copy_data, "postgres", SQL_ASCII_OPTIONS_SQL, name=name)
+    encoding_options = sql(copy_data, "postgres", LOCALE_OPTIONS_QUERY, name=name)
     sql(production_data, "postgres", create_sql, encoding=encoding_options, **variables)
     try:
         sql(production_data, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **variables)
@@ -126,6 +128,7 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
         exclusions = create_extensions(copy_data, production_data, name, owner)
         excluded_tables = sql(copy_data, name, EXCLUDED_TABLES_SQL, options=" ".join(exclusions))
         load(production_data, LOADING_DATABASE, owner, [build_dump_command(copy_data, name, *exclusions)])
+        sql(production_data, LOADING_DATABASE, sql(copy_data, name, COPY_SETTINGS_QUERY), owner)
         sql(production_data, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **variables)
     except HostError:
         sql(production_data, "postgres", 'DROP DATABASE :"loading"', **variables)
@@ -177,7 +180,7 @@ def restore_table(copy_data: Path, production_data: Path, database: str, table: 
         dump_commands = [*dump_missing_dependencies(copy_data, production_data, database, name, Path(folder))]
         dump_commands.append(build_dump_command(copy_data, database, f"--table-and-children={name}"))
         load(production_data, database, owner, dump_commands)
-    row_count = sql(production_data, database, "SELECT count(*) FROM :table", owner, table=name)
+    row_count = sql(production_data, database, COUNT_SQL, owner, table=name)
     suffix = f" as {name}: the current one is unchanged" if name != original_name else ""
     return f"table {original_name} is back in {database}{suffix}; {row_count} rows"
 

@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.components.postgres.database_settings import COPY_SETTINGS_QUERY, LOCALE_OPTIONS_QUERY
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
@@ -226,8 +227,14 @@ def read_tables(data: Path, database: str) -> int:
 
 
 def print_dump(data: Path, database: str) -> None:
-    """Print a dump of a database, without references to production's other roles and servers. Raises HostError."""
+    """Print a psql script that creates a copy of a database, named after the user who runs it. Raises HostError.
+
+    The script has no references to production's other roles and servers.
+    """
     with running_copy(data):
+        locale_options = sql(data, "postgres", LOCALE_OPTIONS_QUERY, name=database)
+        print(f'CREATE DATABASE :"USER" TEMPLATE template0 {locale_options};\n\\connect :"USER"')
+        print(sql(data, database, COPY_SETTINGS_QUERY), flush=True)
         exclusions = ("--no-privileges", "--no-subscriptions", "--no-publications", EXCLUDE_CRON)
         argv = build_dump_command(data, database, *exclusions)
         commands.output(argv, FOREVER, stdout=None, env=os.environ | session_env(SUPERUSER))

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holdfast.components.postgres.quoting import quote_identifier, quote_literal
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import retry_call
@@ -59,6 +60,7 @@ class Role:
     - ``database``: the database that the role owns; "" for none.
     - ``acts_as``: for a stand-in, the role that its sessions act as.
     - ``connection_limit``: the maximum number of its sessions; -1 for no limit.
+    - ``icu_locale``: the collation with which its database is created; "" to sort by code point.
     """
 
     name: str
@@ -67,6 +69,7 @@ class Role:
     database: str = ""
     acts_as: str = ""
     connection_limit: int = -1
+    icu_locale: str = ""
 
 
 @stored_keys(
@@ -135,16 +138,6 @@ def matches_verifier(password: str, stored_verifier: str) -> bool:
         return hmac.compare_digest(make_verifier(password, base64.b64decode(salt)), stored_verifier)
     except (IndexError, ValueError):
         return False
-
-
-def quote_literal(text: str) -> str:
-    """Quote a string as an SQL literal."""
-    return "'" + text.replace("'", "''") + "'"
-
-
-def quote_identifier(text: str) -> str:
-    """Quote a name as an SQL identifier."""
-    return '"' + text.replace('"', '""') + '"'
 
 
 def read_catalogue(facts: MemberFacts) -> Catalogue:
@@ -235,7 +228,9 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
         if role.database in catalogue.database_owners:
             owner_sql = f"ALTER DATABASE {database} OWNER TO {quote_identifier(role.name)};"
         else:
-            owner_sql = f"CREATE DATABASE {database} OWNER {quote_identifier(role.name)};"
+            icu_options = f" TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE {quote_literal(role.icu_locale)}"
+            options = icu_options if role.icu_locale else ""
+            owner_sql = f"CREATE DATABASE {database} OWNER {quote_identifier(role.name)}{options};"
         statements.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
     if role.database in catalogue.closed_databases:
         # A database's owner can disallow connections, which locks out the superuser too.
