@@ -133,7 +133,7 @@ def database_on(*names: str) -> str:
 
 
 def test_an_apply_that_removes_the_dead_leader_lifts_its_fence(tmp_path: Path) -> None:
-    """Two database hosts have no watcher that could do it."""
+    """The old host never comes back as a replica, which is what a fence otherwise waits for."""
     with lab_cluster(tmp_path, database_on("a", "b", "c")) as cluster:
         apply(cluster)
         old = cluster.leader("postgres")

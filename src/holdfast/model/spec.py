@@ -51,6 +51,10 @@ class Options(Section, MemoryOptions):
         """Return whether a dead leader is replaced before its lease expires, given the layer's hosts at one site."""
         return False
 
+    def fences_leader(self, _spec: "Spec", _hosts: tuple[str, ...]) -> bool:
+        """Return whether a watcher blocks the clients of a cut-off leader, given the layer's hosts at one site."""
+        return False
+
     def hosts_with_own_backups(self, _hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return the layer's hosts on which the engine makes its own backups, and needs repositories for them."""
         return ()

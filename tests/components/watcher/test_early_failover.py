@@ -2,6 +2,7 @@
 
 import pytest
 
+from holdfast.components.postgres.spec import new_defaults
 from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
 from holdfast.design.layout import layout_of
@@ -31,6 +32,23 @@ def test_where_it_cannot_work_it_is_off_and_cannot_be_demanded(hosts: str, promi
     assert watched(design(hosts, "", promises)) == watched(design(hosts, OFF, promises)) == ""
     with pytest.raises(SpecError, match=f"`early_failover` needs `?{lacks}"):
         design(hosts, WANTED, promises)
+
+
+def test_two_hosts_are_watched_but_promised_no_early_failover() -> None:
+    two_hosts, availability = "hosts: [a, b]", "durability: availability"
+    assert watched(design("abc", two_hosts, availability)) == "ab"
+    assert watched(design("abc", f"{two_hosts}, {OFF}", availability)) == ""
+    with pytest.raises(SpecError, match="up to 26 s"):
+        design("abc", two_hosts, f"{availability}, rto: 10s")
+
+
+@pytest.mark.parametrize(
+    ("options", "is_new"), [("hosts: [a, b]", True), (f"hosts: [a, b], {OFF}", False), ("", False)]
+)
+def test_an_older_cluster_is_told_that_two_hosts_are_watched(options: str, is_new: bool) -> None:
+    spec = design("abc", options, "durability: availability").spec
+    old_lines = [default.old_line for default in new_defaults(spec, spec.layers["database"])]
+    assert old_lines == ([f"layers.database.{OFF}"] if is_new else [])
 
 
 def test_its_time_is_not_promised_without_it() -> None:

@@ -294,14 +294,14 @@ def test_a_refused_connection_is_a_sign_of_life() -> None:
 # The design
 
 
-def test_it_runs_where_it_is_wanted_and_can_be_outvoted() -> None:
+def test_it_runs_where_it_is_wanted() -> None:
     spec = load(ROOT / "cluster.yaml")
     assert placed(watcher.component, spec) == ("a", "b", "c")
     layer = spec.layers["database"]
     off = replace(layer, options=layer.options.model_copy(update={"early_failover": False}))
     assert placed(watcher.component, replace(spec, layers={**spec.layers, "database": off})) == ()
     two = replace(layer, hosts=("a", "b"))
-    assert placed(watcher.component, replace(spec, layers={**spec.layers, "database": two})) == ()
+    assert placed(watcher.component, replace(spec, layers={**spec.layers, "database": two})) == ("a", "b")
 
 
 def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:

@@ -2,15 +2,15 @@
 
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from holdfast.components.watcher.service import self_fencing
-from holdfast.components.watcher.service.fencing import removal_rules
 from holdfast.components.watcher.service.heartbeats import GONE_S, LISTED_WITHIN_S, SUSPECT_S, Heartbeats
-from holdfast.components.watcher.service.self_fencing import NO_MAJORITY_S, TABLE, SelfFencing, self_fence_rules
-from tests.support.watcher import settings_of
+from holdfast.components.watcher.service.self_fencing import NO_MAJORITY_S, SelfFencing
+from tests.support.watcher import HOSTS, settings_of
 
 NOW = 1000.0
 
@@ -39,14 +39,16 @@ class Api:
 class Place:
     """A host whose kernel only notes what it is told."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path, hosts: str = "abc") -> None:
         self.folder = folder
         self.clock, self.database = Clock(), Api()
         self.loaded: list[str] = []
         self.said: list[str] = []
         monkeypatch.setattr("holdfast.components.watcher.service.heartbeats.time", self.clock)
-        monkeypatch.setattr(self_fencing, "load_rules", self.loaded.append)
+        monkeypatch.setattr(self_fencing, "block_clients", lambda port: self.loaded.append(f"block {port}"))
+        monkeypatch.setattr(self_fencing, "unblock_clients", lambda: self.loaded.append("unblock"))
         settings = settings_of(pid_file=str(folder / "postmaster.pid"))
+        settings = settings._replace(hosts={name: HOSTS[name] for name in hosts})
         self.heartbeats = Heartbeats(settings)
         self.own = SelfFencing(settings, self.heartbeats, self.database, self.said.append)  # type: ignore[arg-type]
 
@@ -74,7 +76,7 @@ def test_a_leader_that_reaches_nobody_keeps_clients_waiting_before_another_can_l
     place.passes(0.2)
     assert place.own.blocked_since
     assert place.own.blocked_since - NOW < GONE_S, "others may act after this"
-    assert place.loaded == [self_fence_rules(5432)]
+    assert place.loaded == ["block 5432"]
     assert place.heartbeats.is_isolated, "it must be given up by those who hear it"
 
 
@@ -150,11 +152,7 @@ def test_it_ends_when_the_dcs_says_that_this_host_leads_on(place: Place) -> None
     assert place.own.blocked_since, "being reached again says nothing about who leads"
     place.leads()
     place.passes(0.1)
-    assert (place.own.blocked_since, place.heartbeats.is_isolated, place.loaded[-1]) == (
-        0.0,
-        False,
-        removal_rules(TABLE),
-    )
+    assert (place.own.blocked_since, place.heartbeats.is_isolated, place.loaded[-1]) == (0.0, False, "unblock")
 
 
 def test_it_ends_when_the_database_follows_another_leader(place: Place) -> None:
@@ -167,7 +165,7 @@ def test_it_ends_when_the_database_follows_another_leader(place: Place) -> None:
     place.passes(1.0)
     assert not place.own.blocked_since
     place.passes(5.0)
-    assert place.loaded == [self_fence_rules(5432), removal_rules(TABLE)], "and a replica does not begin again"
+    assert place.loaded == ["block 5432", "unblock"], "and a replica does not begin again"
 
 
 def test_a_planned_handing_over_keeps_nobody_waiting(place: Place) -> None:
@@ -240,6 +238,20 @@ def test_a_leader_that_nobody_answers_stops_its_database_before_another_is_elect
     assert len(stopped) == (0 if hindrance in ("stopped itself", "reached") else 1), "once is enough"
 
 
+def test_the_leader_of_two_hosts_blocks_its_clients_but_keeps_its_database(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    stopped: list[str] = []
+    monkeypatch.setattr(SelfFencing, "_stop_database", lambda _self, why: stopped.append(why))
+    place = Place(monkeypatch, tmp_path, hosts="ab")
+    place.leads()
+    place.passes(5.0)
+    assert (place.loaded, stopped) == (["block 5432"], [])
+    place.leads()
+    place.passes(0.1)
+    assert place.loaded == ["block 5432", "unblock"], "the dcs has a leader again, and the replica is still dead"
+
+
 def test_a_mute_leader_stops_its_database_as_early_as_one_that_is_cut_off(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -272,7 +284,22 @@ def test_a_host_that_is_alone_is_heard_as_silence(place: Place) -> None:
     assert place.heartbeats.build_datagram() == "holdfast-watch well"
 
 
-def test_only_the_database_is_closed() -> None:
-    assert self_fence_rules(5432).count("tcp dport 5432 counter drop") == 1
-    assert "reject" not in self_fence_rules(5432), "clients wait: this host may lead on"
-    assert self_fence_rules(5432).startswith(removal_rules(TABLE))
+FLUSH_WHILE_BLOCKED = """
+import subprocess
+from holdfast.components.watcher.service.client_block import block_clients, unblock_clients
+
+for _ in range(2):
+    block_clients(5432)
+    subprocess.run("nft flush ruleset; nft list ruleset", shell=True)
+    unblock_clients()
+    subprocess.run("nft list ruleset", shell=True)
+"""
+
+
+@pytest.mark.slow
+def test_the_block_outlasts_a_flush_of_the_firewall() -> None:
+    in_own_network = ("unshare", "--map-root-user", "--net")
+    if subprocess.run((*in_own_network, "nft", "list", "tables"), capture_output=True, check=False).returncode:
+        pytest.skip("needs nft and a network namespace")
+    rules = subprocess.check_output((*in_own_network, sys.executable, "-c", FLUSH_WHILE_BLOCKED), text=True)
+    assert rules.count("tcp dport 5432 counter packets 0 bytes 0 drop") == 2

@@ -75,7 +75,8 @@ class PostgresOptions(Options):
     early_failover: bool = Field(
         default=True,
         description="Fence and replace a dead leader within seconds. It is off at a site with fewer than three "
-        "hosts, and with `durability: performance`. An explicit `true` is refused if no site supports it.",
+        "hosts, and with `durability: performance`. An explicit `true` is refused if no site supports it. With "
+        "`false`, a leader that is cut off also goes on serving rows that may vanish, even with two hosts.",
     )
     extensions: tuple[str, ...] = Field(
         default=(), description="Extensions that every database gets, named as in CREATE EXTENSION: vector, postgis."
@@ -101,6 +102,10 @@ class PostgresOptions(Options):
     def fails_over_early(self, spec: Spec, hosts: tuple[str, ...]) -> bool:
         """Return whether early failover is enabled and can work on these hosts."""
         return self.early_failover and not early_failover_requirement(spec, hosts)
+
+    def fences_leader(self, spec: Spec, hosts: tuple[str, ...]) -> bool:
+        """Return whether a cut-off leader blocks its clients. Unlike early failover, that works with two hosts."""
+        return self.early_failover and len(hosts) > 1 and spec.promises.durability is not Durability.PERFORMANCE
 
     @property
     def needs_dcs(self) -> bool:
@@ -163,10 +168,15 @@ def _check_durability(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
-    """Name the durability, if the file leaves it to the default."""
+    """Name the durability and the fencing of a leader of two hosts, if the file leaves them to the defaults."""
     if "promises.durability" in spec.implied and durability_of(spec, layer) is Durability.PROTECTION:
         effect = "while no replica of the database runs, writes wait instead of going on with one copy"
         yield NewDefault("a commit is always on two servers", effect, "promises.durability: availability")
+    options = PostgresOptions.of(layer)
+    if options.fences_leader(spec, layer.hosts) and not options.fails_over_early(spec, layer.hosts):
+        change = f"a cut-off leader of {layer.name} blocks its clients"
+        effect = "queries wait while it reaches neither its replica nor etcd, instead of showing rows that may vanish"
+        yield NewDefault(change, effect, f"layers.{layer.name}.early_failover: false")
 
 
 def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:

@@ -1,7 +1,8 @@
 """Place the watcher on the database hosts, and build its settings and files.
 
 The watcher provides *early failover*: it replaces a dead leader without waiting for the leader's lease to expire in
-the dcs (the distributed configuration store, etcd).
+the dcs (the distributed configuration store, etcd). It also blocks the clients of a leader that is cut off. Two hosts
+are too few for an early failover, but get a watcher for that purpose.
 """
 
 import json
@@ -56,7 +57,7 @@ class WatcherNames:
     def tables(self) -> dict[str, str]:
         """The names of the nftables tables, by purpose."""
         suffix = self.suffix.replace("-", "_")
-        return {name: f"holdfast_{name}{suffix}" for name in ("fence", "self_fence", "local_dcs")}
+        return {name: f"holdfast_{name}{suffix}" for name in ("fence", "local_dcs")}
 
 
 def names_of(layer: Layer) -> WatcherNames:
@@ -67,8 +68,8 @@ def names_of(layer: Layer) -> WatcherNames:
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that get a watcher: all hosts of the database if early failover is on, otherwise none."""
-    return layer.hosts if layer.options.fails_over_early(spec, layer.hosts) else ()
+    """Return the hosts that get a watcher: either all hosts of the database, or none."""
+    return layer.hosts if layer.options.fences_leader(spec, layer.hosts) else ()
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:

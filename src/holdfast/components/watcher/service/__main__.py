@@ -12,6 +12,7 @@ from types import FrameType
 
 from holdfast.host import peers, records
 
+from .client_block import TABLE as SELF_FENCE_TABLE
 from .crashes import watch_for_crashes
 from .dcs import Dcs, create_tls_context, reload_certificates, watch_changes
 from .fencing import load_rules, removal_rules
@@ -20,7 +21,6 @@ from .heartbeats import Heartbeats, check_silent_databases, check_silent_peers, 
 from .local import LocalDatabase
 from .local_dcs import TABLE as LOCAL_DCS_TABLE
 from .local_dcs import keep_dcs_leader_away, keep_manager_local
-from .self_fencing import TABLE as SELF_FENCE_TABLE
 from .self_fencing import SelfFencing, watch_self_fencing
 from .settings import WatcherSettings
 from .watcher import Watcher

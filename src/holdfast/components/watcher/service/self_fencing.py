@@ -5,6 +5,9 @@ rolled back later. Packets are dropped rather than refused, so clients wait, and
 leader. Only the database's port is blocked. That does not affect the database's manager (Patroni), which uses a Unix
 socket.
 
+Of two hosts, neither can depose the other early, but the leader needs the block all the same: Patroni restarts a
+cut-off leader as a replica, which then shows the commits that it never got acknowledged.
+
 A host counts as *paused* while this service gets no CPU time, for example because its virtual machine is frozen.
 """
 
@@ -14,12 +17,12 @@ from pathlib import Path
 from holdfast.host.killing import kill_with_children
 from holdfast.host.peers import PEER_ERRORS
 
-from .fencing import find_processes, load_rules, removal_rules
+from .client_block import block_clients, unblock_clients
+from .fencing import find_processes
 from .heartbeats import LISTED_WITHIN_S, Heartbeats
 from .local import LocalDatabase, LogFunction
-from .settings import WatcherSettings, table_name
+from .settings import WatcherSettings
 
-TABLE = table_name("self_fence")
 # A leader blocks its clients after this long without a majority. That is shorter than the time after which its peers
 # may fence it (heartbeats.GONE_S), but longer than a few lost datagrams.
 NO_MAJORITY_S = 0.8
@@ -47,7 +50,7 @@ class SelfFencing:
 
     - ``is_leading``: the database has been the leader, and has not been seen as a streaming replica since.
     - ``is_deposed``: the dcs no longer names this host as the leader.
-    - ``is_enabled``: the peers may depose a silent leader before its lease expires, so self-fencing is needed.
+    - ``is_enabled``: commits wait for a replica, and failover is not paused.
     - ``confirmed_at``: the start of the last dcs read that showed this host as the leader.
     - ``blocked_since``: when clients were blocked; 0.0 while they are not.
     - ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
@@ -97,7 +100,9 @@ class SelfFencing:
         is_blocked_without_pause = self.blocked_since and self.pauses_at_block == self.heartbeats.pause_count
         if is_blocked_without_pause and now - self.blocked_since >= self._stop_delay_s():
             self.pauses_at_block = -1
-            if not self.heartbeats.reached_since(self.blocked_since):
+            # A single peer is no majority, and elects nobody before the lease expires. It may just have died and
+            # taken the dcs's leader along, which must not cost the only database that is left.
+            if len(self.heartbeats.peers) > 1 and not self.heartbeats.reached_since(self.blocked_since):
                 self._stop_database("no peer is reachable any more")
         if self.is_leading and (self.blocked_since or self.is_deposed) and now - self.role_polled_at >= ROLE_POLL_S:
             self.role_polled_at = now
@@ -121,7 +126,7 @@ class SelfFencing:
         return STOP_AFTER_S - LISTED_WITHIN_S if can_only_receive else STOP_AFTER_S
 
     def _block_clients(self, now: float) -> None:
-        load_rules(self_fence_rules(self.settings.database.port))
+        block_clients(self.settings.database.port)
         self.blocked_since = now
         self.heartbeats.is_isolated = True
         self.pauses_at_block = self.heartbeats.pause_count
@@ -131,7 +136,7 @@ class SelfFencing:
         )
 
     def _unblock_clients(self, reason: str) -> None:
-        load_rules(removal_rules(TABLE))
+        unblock_clients()
         self.blocked_since, self.heartbeats.is_isolated = 0.0, False
         self.log(reason)
 
@@ -150,16 +155,6 @@ class SelfFencing:
             return str(status.get("role")), str(status.get("replication_state"))
         except (*PEER_ERRORS, AttributeError):
             return "", ""
-
-
-def self_fence_rules(port: int) -> str:
-    """Return the nft script that drops all packets to the database's port."""
-    comment = 'comment "holdfast-watch: this leader may have been deposed"'
-    return (
-        f"{removal_rules(TABLE)}table inet {TABLE} {{\n"
-        f" chain input {{ type filter hook input priority -10; policy accept;\n"
-        f"  tcp dport {port} counter drop {comment}\n }}\n}}\n"
-    )
 
 
 def watch_self_fencing(self_fencing: SelfFencing) -> None:

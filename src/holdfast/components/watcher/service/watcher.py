@@ -88,8 +88,10 @@ class Watcher:
 
     def run(self) -> None:
         """Run the loop until ``is_stopping`` is set, then lift the fence unless its target has been deposed."""
+        # Of two hosts, neither can depose the other, and a leader may be without its replica for days.
+        busy_poll_s = BUSY_POLL_S if len(self.settings.hosts) > 2 else TICK_S
         while not self.is_stopping:
-            self.wake_event.wait(BUSY_POLL_S if self._is_decision_pending() else TICK_S)
+            self.wake_event.wait(busy_poll_s if self._is_decision_pending() else TICK_S)
             self._run_once()
         deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
         # With empty observations every host seems reachable, so the protocol lifts the fence if that is safe.
