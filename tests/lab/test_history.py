@@ -152,7 +152,7 @@ def test_a_move_ends_without_its_old_host_that_has_died(cluster: LabCluster) -> 
     assert "on d lacks the newest files from c" in said
     assert "on d has only the data that hosts can resend" in said
     assert early <= wal(cluster, "d")
-    cluster.holdfast("backup", "run", "-y")
+    assert "full backup of every database to d" in said
     cluster.ready()
     cluster.holdfast("plan", "--exit-code")
     assert_metrics(cluster, "d", "ac", before)

@@ -23,11 +23,12 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.onhost.transfer import abandon_seeding, begin_seeding, receive_files
 from holdfast.runner.transfers import (
     HistoryStore,
+    catch_up,
     copy_missing_files,
     has_lost_copy,
     mirror,
+    report_dead_targets,
     seed,
-    warn_of_dead_targets,
 )
 from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
@@ -59,7 +60,9 @@ def test_history_goes_straight_to_its_last_hosts(old: str, new: str, dead: str, 
     assert {each.source for each in first.transfers}.isdisjoint(
         each.host for each in first.leaving if each.component == "victorialogs"
     )
-    assert all(layout_of(each.after).archives == layout_of(first.after).archives for each in later)
+    assert all(layout_of(each.after).archives == layout_of(phases[-1].after).archives for each in later)
+    # The old metrics servers run until the new ones have caught up.
+    assert {host for pair in pairs.split() for host in pair} <= set(layout_of(first.after).archives["prometheus"])
 
 
 @pytest.mark.slow
@@ -103,10 +106,10 @@ def test_a_copy_is_seeded_and_catches_up(tmp_path: Path) -> None:
     source, target = store(old, key="k", info="1", wal1="", wal2="x" * 500_000), store(new, wal0="ancient")
     os.utime(old / "repo/wal2", (5, 5))
     aside = asyncio.run(target.ask("begin", patterns=target.history.files))["moved_to"]
-    asyncio.run(mirror(UNUSED, source, target))
+    asyncio.run(mirror(UNUSED, source, target, source.history.files))
     (old / "repo/wal1").unlink()
     assert asyncio.run(target.ask("begin", patterns=target.history.files))["moved_to"] == ""
-    asyncio.run(mirror(UNUSED, store(old, info="2"), target))
+    asyncio.run(mirror(UNUSED, store(old, info="2"), target, source.history.files))
     assert (contents_of(new), contents_of(Path(aside))) == (contents_of(old), {"wal0": "ancient"})
     assert (new / "repo/wal2").stat().st_mtime == 5
     asyncio.run(copy_missing_files(UNUSED, store(old, wal3="late"), store(new, info="own", wal4="own")))
@@ -172,7 +175,8 @@ def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
         assert ("c gets the history of layer backup from b" in onward) == (not dead)
     for dead in (frozenset[str](), frozenset("c")):
         told: list[str] = []
-        warn_of_dead_targets(context(told, "ab", old), now, plan_phases(now, design("ab", old), dead)[0].transfers)
+        transfers = plan_phases(now, design("ab", old), dead)[0].transfers
+        assert report_dead_targets(context(told, "ab", old), now, transfers) == bool(dead)
         assert any("on b lacks the newest files from c" in each for each in told) == bool(dead)
 
 
@@ -195,3 +199,33 @@ def test_no_repository_is_given_up_while_the_others_cannot_be_listed(engine: str
     transition = Transition(tmp_path, phases, frozenset(), lambda _: asyncio.sleep(0, wire))
     with pytest.raises(RunError, match="no remaining repository has a backup of database"):
         asyncio.run(transition.check_and_describe(Fleet({"a": wire}, {}), {}))
+
+
+def test_a_server_that_catches_up_keeps_its_own_finished_files(tmp_path: Path) -> None:
+    source, target = (
+        store(tmp_path / "old", wal1="all", block1=""),
+        store(tmp_path / "new", wal1="", wal2="", block2=""),
+    )
+    asyncio.run(mirror(UNUSED, source, target, ("repo/wal*",)))
+    assert contents_of(tmp_path / "new") == {"wal1": "all", "block1": "", "block2": ""}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("hosts", "made_on", "lacks"), [("bd", "bd", False), ("bd", "b", True), ("d", "d", True)])
+def test_a_move_notices_a_backup_that_stays_behind(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hosts: str, made_on: str, lacks: bool
+) -> None:
+    for name in (
+        "b/archive/postgres/17-1/2.history",
+        *(f"{host}/backup/postgres/F/backup.manifest" for host in made_on),
+    ):
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).touch()
+
+    def local(host: str, wire: LocalWire, history: History) -> HistoryStore:
+        history = replace(history, folder=str(tmp_path / host), user=getpass.getuser(), lock="")
+        return HistoryStore(host, wire, history)
+
+    monkeypatch.setattr("holdfast.runner.transfers.HistoryStore", local)
+    ctx = replace(context([], "acd"), fleet=Fleet(dict.fromkeys(hosts, LocalWire()), {}))
+    assert asyncio.run(catch_up(ctx, [Transfer("pgbackrest", "b", "d")])) is lacks

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import cycle
 
-from holdfast.design.design import Design
+from holdfast.design.design import Design, make_design
 from holdfast.design.layout import Layout, layout_of
-from holdfast.model.history import Transfer
+from holdfast.model.history import MovingLayer, Transfer
 
 
 def plan_transfers(
@@ -59,6 +59,21 @@ def final_hosts(final_design: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
             for site in sites:
                 hosts += history_hosts(site, component) or site.layers.get(layer, ())
             yield layer, tuple(hosts)
+
+
+def with_old_hosts(
+    design: Design, current: Layout, transfers: tuple[Transfer, ...], leaving_early: set[str]
+) -> Design:
+    """Return the design in which each layer whose history moves knows its old hosts, except ``leaving_early``."""
+    layers = dict(design.spec.layers)
+    for component in {transfer.component for transfer in transfers}:
+        layer = layers[layer_of(design, component)]
+        locations = {*current.archives.get(component, ()), *current.standby_archives.get(component, ())}
+        old_hosts = tuple(sorted(locations - leaving_early))
+        layers[layer.name] = MovingLayer(
+            layer.name, layer.kind, layer.engine, layer.hosts, layer.options, old_hosts=old_hosts
+        )
+    return make_design(replace(design.spec, layers=layers), design.registry) if transfers else design
 
 
 def layer_of(design: Design, component: str) -> str:

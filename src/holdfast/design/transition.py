@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from holdfast.design.bind import member_name_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import Layout, Locations, data_folders_of, layout_of
-from holdfast.design.transfers import final_hosts, layer_of, plan_transfers
+from holdfast.design.transfers import final_hosts, layer_of, plan_transfers, with_old_hosts
 from holdfast.model.grouping import group_by_key
 from holdfast.model.history import Transfer
 from holdfast.model.member import Member
@@ -111,6 +111,7 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
         after = _intermediate_design(
             target, (used_hosts | target_hosts).values(), placement | dict(final_hosts(target))
         )
+        after = with_old_hosts(after, current, transfers, leaving_early)
         phases.append(_with_transfers(_make_phase(current, before, after), transfers))
         current, before = layout_of(after), after
         placement, transfers = _shrink(placement, desired, current_hosts | target_hosts), ()

@@ -1,10 +1,14 @@
 """Complete a spec with values from the vault, the local file that holds the cluster's secrets and some state."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from types import MappingProxyType
 from typing import Any
 
+from holdfast.design.layout import Layout
+from holdfast.design.placement import keep_histories_in_place
+from holdfast.host import records
 from holdfast.model.first_layers import find_first_layers
 from holdfast.model.live_import import live_imports_in
 from holdfast.model.parts import IMPORTED_PREFIX, OPERATOR_SECRET_PREFIX
@@ -22,6 +26,9 @@ def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> 
     vault = read_state_file("vault.json")
     # The layout records what runs where. After all servers were lost, only the former layout exists.
     layout = read_state_file("layout.json") or read_state_file("former-layout.json")
+    # There is no layout before the first apply. A damaged one is reported by the commands that need it.
+    with suppress(ValueError):
+        spec = keep_histories_in_place(spec, records.load(Layout, layout))
     variables: dict[str, tuple[str, ...]] = {}
     for name in sorted(vault):
         # A variable that an operator has set is stored as PREFIX/LAYER/VARIABLE.

@@ -74,6 +74,7 @@ class ActiveAlert:
     urgent: bool
     runbook: str = ""
     runbook_url: str = ""
+    acknowledged_by: str = ""
 
     def as_json(self) -> dict[str, Any]:
         """Return the alert as stable JSON data, with its time in UTC."""
@@ -85,6 +86,7 @@ class ActiveAlert:
             "urgent": self.urgent,
             "runbook": self.runbook,
             "runbook_url": self.runbook_url,
+            "acknowledged_by": self.acknowledged_by,
         }
 
 

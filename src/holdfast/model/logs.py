@@ -3,7 +3,9 @@
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, ClassVar
+
+from holdfast.model.terms import Terms
 
 # syslog's levels, most severe first. A line's level is an index into this tuple.
 LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
@@ -62,3 +64,15 @@ class LogSearch:
 
     search: Callable[[LogQuery], tuple[str, ...]]
     read: Callable[[str], tuple[LogLine, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class LogIntakeTerms(Terms):
+    """A server that accepts compressed batches of JSON lines, and stores each line once.
+
+    Clients log in as ``user``. ``secret`` names that password in the vault.
+    """
+
+    kind: ClassVar[str] = "log-intake"
+    user: str
+    secret: str

@@ -13,6 +13,7 @@ import json
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import PurePosixPath
 
 from holdfast.design.layout import Layout, layout_of
@@ -22,12 +23,14 @@ from holdfast.model.event import Event
 from holdfast.model.history import History, Transfer
 from holdfast.model.member import Member
 from holdfast.model.parts import User
-from holdfast.runner import agent
+from holdfast.runner import agent, remote_tasks
 from holdfast.runner.acting import act, act_on_hosts
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
+from holdfast.runner.operation import backup_tasks
+from holdfast.runner.site_switch import is_standby_site
 from holdfast.wire.base import Wire, WireError
 
 # Copying is repeated if files vanish meanwhile, up to this number of passes. Engines delete files only every few
@@ -38,7 +41,7 @@ MAX_PASSES = 5
 HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
 REPORT_EVERY_BYTES = 100_000_000
 LOCK_WAIT_NOTE = "after any running backup or cleanup has ended"
-GAP_ADVICE = "The backups there may have a gap: run holdfast backup run after this apply"
+GAP_NOTE = "This apply makes a new backup"
 # Maps each file name to [size in bytes, modification time in ns].
 Listing = dict[str, list[int]]
 
@@ -95,17 +98,24 @@ async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfer
                     ctx.report(f"{host} starts with an empty history. Its partial copy was moved to {moved_to}")
 
 
-def warn_of_dead_targets(ctx: RunContext, start_layout: Layout, transfers: Sequence[Transfer]) -> None:
-    """Warn about old keepers that cannot catch up when a move is reverted, because the new keeper has died."""
+def report_dead_targets(ctx: RunContext, start_layout: Layout, transfers: Sequence[Transfer]) -> bool:
+    """Report old keepers that lack backups for good: a move is reverted, and the new keeper has died.
+
+    Returns whether there are any.
+    """
+    lacks_backups = False
     for transfer in start_layout.transfers:
         if transfer not in transfers and transfer.source in history_hosts(layout_of(ctx.design), transfer.component):
             for _, history in _list_histories(ctx, transfer.component, transfer.source):
-                _warn_of_gap(ctx, history, transfer.source, dead_host=transfer.target)
+                lacks_backups |= _report_gap(ctx, history, transfer.source, dead_host=transfer.target)
+    return lacks_backups
 
 
-def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead_host: str) -> None:
+def _report_gap(ctx: RunContext, history: History, keeper: str, dead_host: str) -> bool:
+    """Report that a keeper lacks the newest backups, if the history is one of backups; return whether it is."""
     if history.immutable_files:
-        ctx.report(f"{history.folder} on {keeper} lacks the newest files from {dead_host}. {GAP_ADVICE}")
+        ctx.report(f"{history.folder} on {keeper} lacks the newest files from {dead_host}. {GAP_NOTE}")
+    return bool(history.immutable_files)
 
 
 async def has_lost_copy(ctx: RunContext, transfer: Transfer) -> bool:
@@ -138,49 +148,54 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             if moved_to := (await target.ask("begin", patterns=history.files))["moved_to"]:
                 ctx.report(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
             # This first pass may take hours, so it does not take the lock, and backups continue meanwhile.
-            if await mirror(ctx, source, target):
+            if await mirror(ctx, source, target, history.files):
                 store_pairs.append((source, target))
-    # Catching up later copies only immutable files. For a history that has none, this second pass is the final copy,
-    # so such histories are sorted last to miss as little as possible.
-    for source, target in sorted(store_pairs, key=lambda pair: not pair[0].history.immutable_files):
+    for source, target in store_pairs:
         ctx.report(f"copying new files in {source.history.folder} on {source.host}, {LOCK_WAIT_NOTE}")
         async with source.locked():
-            await _mirror_until_stable(ctx, source, target)
+            await _mirror_until_stable(ctx, source, target, source.history.files)
 
 
-async def _mirror_until_stable(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> None:
+async def _mirror_until_stable(
+    ctx: RunContext, source: HistoryStore, target: HistoryStore, removable: Sequence[str]
+) -> None:
     """Repeat `mirror` until no file vanishes from the source during a pass.
 
     The engine may have moved the data of a vanished file into a new file, which that pass has not copied.
     """
     for _ in range(MAX_PASSES):
-        files_before = await mirror(ctx, source, target)
+        files_before = await mirror(ctx, source, target, removable)
         files_after = await source.list_files(source.history.files)
         if files_before.keys() <= files_after.keys():
             return
     raise RunError(f"{source.host}: files in {source.history.folder} keep vanishing during the copy. Apply again")
 
 
-async def mirror(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> Listing:
-    """Make the target's files match the source's, and return the source's listing. Raises RunError."""
+async def mirror(ctx: RunContext, source: HistoryStore, target: HistoryStore, removable: Sequence[str]) -> Listing:
+    """Give the target the source's files, and return the source's listing. Raises RunError.
+
+    The target's other files are deleted if they match the patterns in ``removable``.
+    """
     source_files = await source.list_files(source.history.files)
     target_files = await target.list_files(source.history.files)
     changed = {name: metadata for name, metadata in source_files.items() if target_files.get(name) != metadata}
-    await _copy(ctx, source, target, changed, obsolete_names=sorted(target_files.keys() - source_files.keys()))
+    obsolete_names = sorted((await target.list_files(removable)).keys() - source_files.keys())
+    await _copy(ctx, source, target, changed, obsolete_names)
     return source_files
 
 
-async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
+async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> bool:
     """Copy to each new keeper the data that the old keeper has received since seeding. Raises RunError.
 
     If a move is reverted, the data is copied in the opposite direction. Data that cannot be copied as files is sent
-    by the engine's own backfill command.
+    by the engine's own backfill command. Returns whether a keeper still lacks backups.
     """
+    lacks_backups = False
     for transfer in transfers:
         final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
         is_forward = transfer.target in final_keepers
         new_keepers = {other.target for other in transfers if other.component == transfer.component}
-        other_keepers = set(final_keepers) - new_keepers - {transfer.source}
+        donors = ctx.fleet.wires.keys() & set(final_keepers) - new_keepers - {transfer.source}
         keeper = transfer.target if is_forward else next(iter(final_keepers), "")
         for _, history in _list_histories(ctx, transfer.component, keeper):
             target = HistoryStore(transfer.target, ctx.fleet.wires[transfer.target], history)
@@ -189,30 +204,71 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 # The source is dead. No other old keeper can take its place, because each one encrypts its files with
                 # keys of its own.
                 if is_forward:
-                    _warn_of_gap(ctx, history, transfer.target, dead_host=transfer.source)
-                if is_forward and history.backfill_argv and other_keepers.isdisjoint(ctx.fleet.wires):
-                    ctx.report(f"{transfer.component} on {transfer.target} has only the data that hosts can resend")
+                    lacks_backups |= _report_gap(ctx, history, transfer.target, dead_host=transfer.source)
+                if is_forward and history.backfill_argv and not donors:
+                    sources = "that hosts can resend" + (", and that of its archive" if history.salvage_argv else "")
+                    ctx.report(f"{transfer.component} on {target.host} has only the data {sources}")
+                    if history.salvage_argv:
+                        await _run_on(target, history.salvage_argv)
                 continue
             source = HistoryStore(transfer.source, ctx.fleet.wires[transfer.source], history)
             old_store, new_store = (source, target) if is_forward else (target, source)
-            if await old_store.list_files(history.immutable_files):
-                ctx.report(f"{history.folder} on {new_store.host} catches up with {old_store.host}, {LOCK_WAIT_NOTE}")
-                async with old_store.locked(), new_store.locked():
-                    for name in await copy_missing_files(ctx, old_store, new_store):
-                        ctx.report(
-                            f"{name} on {new_store.host} cannot catch up: encryption keys differ. {GAP_ADVICE}"
-                        )
+            lacks_backups |= await _add_new_files(ctx, old_store, new_store)
+            if is_forward and history.live_files:
+                await _replace_live_files(ctx, source, target)
             if is_forward and history.backfill_argv:
-                ctx.report(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
-                async with new_store.locked():
-                    result = await old_store.wire.run(history.backfill_argv, timeout_s=DATA_TIMEOUT_S)
-                if result.exit_code and other_keepers.isdisjoint(ctx.fleet.wires):
-                    raise RunError(f"{old_store.host}: {result.stderr.strip()}")
-                if result.exit_code:
-                    donors = ", ".join(sorted(other_keepers))
-                    ctx.report(
-                        f"{old_store.host} could not send its history; {new_store.host} will get it from {donors}"
-                    )
+                ctx.report(f"{transfer.component} on {source.host} sends its history to {target.host}")
+                await _backfill(ctx, source, target, donors)
+    return lacks_backups
+
+
+async def _add_new_files(ctx: RunContext, old_store: HistoryStore, new_store: HistoryStore) -> bool:
+    """Copy the missing immutable files; return whether the old store has backups that cannot be copied."""
+    history = old_store.history
+    if not await old_store.list_files(history.immutable_files):
+        return False
+    ctx.report(f"{history.folder} on {new_store.host} catches up with {old_store.host}, {LOCK_WAIT_NOTE}")
+    async with old_store.locked(), new_store.locked():
+        skipped_folders = await copy_missing_files(ctx, old_store, new_store)
+        old_backups = await old_store.list_files(history.unmergeable_files)
+        new_backups = await new_store.list_files(history.unmergeable_files)
+    for name in skipped_folders:
+        ctx.report(f"{name} on {new_store.host} cannot catch up: encryption keys differ. {GAP_NOTE}")
+    return bool(skipped_folders or old_backups.keys() - new_backups.keys())
+
+
+async def _replace_live_files(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> None:
+    """Fill the time between seeding and the new server's start. The old server has run throughout, and still does."""
+    history = source.history
+    ctx.report(f"{history.folder} on {target.host} catches up with {source.host}")
+    await _run_on(target, ("systemctl", "stop", history.unit))
+    await _mirror_until_stable(ctx, source, target, history.live_files)
+    await _run_on(target, ("systemctl", "start", history.unit))
+
+
+async def _backfill(ctx: RunContext, source: HistoryStore, target: HistoryStore, donors: set[str]) -> None:
+    try:
+        async with target.locked():
+            await _run_on(source, source.history.backfill_argv)
+    except RunError:
+        if not donors:
+            raise
+        ctx.report(f"{source.host} could not send its history; {target.host} will get it from {min(donors)}")
+
+
+async def _run_on(store: HistoryStore, argv: Sequence[str]) -> None:
+    result = await store.wire.run(argv, timeout_s=DATA_TIMEOUT_S)
+    if result.exit_code:
+        raise RunError(f"{store.host}: {result.stderr.strip()}")
+
+
+async def take_backups(ctx: RunContext) -> None:
+    """Make a full backup into every repository of a site, unless it is the standby. Raises RunError."""
+    if await is_standby_site(ctx.design, ctx.fleet):
+        return
+    absent_hosts = frozenset(host.name for host in ctx.design.spec.hosts).difference(ctx.fleet.wires)
+    for task in backup_tasks(ctx.design, datetime.now(UTC), absent_hosts):
+        await remote_tasks.carry_out(ctx, task)
 
 
 async def copy_missing_files(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> tuple[str, ...]:

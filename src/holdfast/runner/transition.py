@@ -313,7 +313,7 @@ class Transition:
             layout_during_transfers(phase.start, final_layout, phase.transfers),
             unsettled_members=phase.joining | departed_members,
         )
-        lost_transfers = []
+        lost_transfers, sites_with_gap = [], []
         for (site_phase,) in phases_by_site((phase,)).values():
             site_ctx = replace(ctx, design=site_phase.after)
             started_transfers = (
@@ -323,7 +323,8 @@ class Transition:
                 transfer for transfer in started_transfers if await transfers.has_lost_copy(site_ctx, transfer)
             ]
             await transfers.abandon_partial_copies(site_ctx, site_phase.start, site_phase.transfers)
-            transfers.warn_of_dead_targets(site_ctx, site_phase.start, site_phase.transfers)
+            if transfers.report_dead_targets(site_ctx, site_phase.start, site_phase.transfers):
+                sites_with_gap.append(site_phase.after)
         intact_transfers = tuple(transfer for transfer in interim_layout.transfers if transfer not in lost_transfers)
         interim_layout = replace(interim_layout, transfers=intact_transfers)
         self.record_layout(interim_layout)
@@ -344,10 +345,14 @@ class Transition:
                 ctx, replace(plan, changes=tuple(change for change in plan.changes if change.action != "-"))
             )
             for (site_phase,) in phases_by_site((phase,)).values():
-                await transfers.catch_up(replace(ctx, design=site_phase.after), site_phase.transfers)
+                site_ctx = replace(ctx, design=site_phase.after)
+                if await transfers.catch_up(site_ctx, site_phase.transfers):
+                    await transfers.take_backups(site_ctx)
             self.record_layout(replace(final_layout, unsettled_members=departed_members))
             await push_state(ctx)
         await converge.apply(ctx, await _replan(ctx))
+        for site in sites_with_gap:
+            await transfers.take_backups(replace(ctx, design=site))
         self.record_layout(final_layout)
 
 

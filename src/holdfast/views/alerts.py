@@ -16,5 +16,7 @@ def alerts_lines(alerts: Sequence[ActiveAlert]) -> Iterator[Line]:
     for alert in alerts:
         symbol, colour = ("✖", "red") if alert.urgent else ("▲", "yellow")
         start_text = f"since {alert.started_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+        if alert.acknowledged_by:
+            start_text += f", acknowledged by {clean(alert.acknowledged_by)}"
         yield make_line((f"{symbol} {clean(alert.message)}", colour), f" ({start_text})")
         yield from (remedy_line(advice) for advice in (alert.remedy, alert.runbook, alert.runbook_url) if advice)

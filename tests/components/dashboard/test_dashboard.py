@@ -1,19 +1,29 @@
 """The page: who may see it, what runs out, and what changed."""
 
+import json
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
 from holdfast.components.dashboard.build import LOCAL_PORT
+from holdfast.components.dashboard.service.answers import alerts
 from holdfast.components.dashboard.service.forecast import forecast_exhaustion
 from holdfast.components.dashboard.service.history import deduplicate_actions, find_host_outages, find_leader_changes
-from holdfast.components.dashboard.service.login import SESSION_LIFETIME_S, Login
+from holdfast.components.dashboard.service.login import SESSION_LIFETIME_S, Login, Logouts
+from holdfast.components.dashboard.service.sources import Sources, SourceUnavailableError
 from holdfast.components.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, ConsoleServer
+from holdfast.components.prometheus.alert_commands import read_alerts
 from holdfast.design.design import Design
 from holdfast.model.monitoring import PAGE_PORT
+from holdfast.model.probes import Output
+from holdfast.model.silences import ACKNOWLEDGED, JsonObject, make_note
 from tests.support.cluster_files import build_design
 
 NOW_S = 1_800_000_000.0
@@ -21,31 +31,112 @@ USERS = {"anna": "long and random", "ben": "another one"}
 HOUR_S = 3600.0
 
 
-def test_a_session_is_good_on_every_host_until_it_ends() -> None:
-    session = Login(USERS, "key").create_session("anna", "long and random", NOW_S)
-    elsewhere = Login(USERS, "key")
+class AlertServers:
+    """Stores notes, as the alert servers do for all consoles."""
+
+    def __init__(self) -> None:
+        self.notes: list[JsonObject] = []
+        self.is_up = True
+
+    def silences(self) -> list[JsonObject]:
+        if not self.is_up:
+            raise SourceUnavailableError("no answer")
+        return self.notes
+
+    def add_note(self, kind: str, labels: Mapping[str, str], user: str) -> None:
+        self.silences().append({**make_note(kind, labels, user), "id": "1", "status": {"state": "active"}})
+
+
+@dataclass
+class Consoles:
+    """Starts the logins of several hosts."""
+
+    folder: Path
+    servers: AlertServers
+
+    def start(self, host: str, users: Mapping[str, str] = USERS, key: str = "key") -> Login:
+        return Login(users, key, Logouts(cast(Sources, self.servers), self.folder / host))
+
+
+@pytest.fixture
+def consoles(tmp_path: Path) -> Consoles:
+    return Consoles(tmp_path, AlertServers())
+
+
+def test_a_session_is_good_on_every_host_until_it_ends(consoles: Consoles) -> None:
+    session = consoles.start("a").create_session("anna", "long and random", NOW_S)
+    elsewhere = consoles.start("b")
     assert elsewhere.verify_session(session, NOW_S) == "anna"
     assert elsewhere.verify_session(session, NOW_S + SESSION_LIFETIME_S + 1) == ""
 
 
 @pytest.mark.parametrize(("user", "password"), [("anna", "another one"), ("eve", ""), ("", ""), ("anna", "")])
-def test_a_wrong_password_opens_nothing(user: str, password: str) -> None:
-    assert Login(USERS, "key").create_session(user, password, NOW_S) == ""
+def test_a_wrong_password_opens_nothing(consoles: Consoles, user: str, password: str) -> None:
+    assert consoles.start("a").create_session(user, password, NOW_S) == ""
 
 
-def test_a_session_that_was_changed_is_none() -> None:
-    session = Login(USERS, "key").create_session("anna", "long and random", NOW_S)
-    login = Login(USERS, "key")
+def test_a_session_that_was_changed_is_none(consoles: Consoles) -> None:
+    login = consoles.start("a")
+    session = login.create_session("anna", "long and random", NOW_S)
     for wrong in (session.replace("anna", "ben"), session[:-1], "", "anna", "anna.x.y", "anna..", "é.1.é"):
         assert login.verify_session(wrong, NOW_S) == ""
-    assert Login(USERS, "another key").verify_session(session, NOW_S) == ""
-    assert Login({**USERS, "anna": "a new one"}, "key").verify_session(session, NOW_S) == ""
+        login.end_session(wrong)
+    assert consoles.servers.notes == []
+    assert consoles.start("a", key="another key").verify_session(session, NOW_S) == ""
+    assert consoles.start("a", {**USERS, "anna": "a new one"}).verify_session(session, NOW_S) == ""
+
+
+@pytest.mark.parametrize("logout_host", "ab")
+def test_a_logout_ends_one_session_on_every_host(consoles: Consoles, logout_host: str) -> None:
+    logins = {host: consoles.start(host) for host in "abc"}
+    ended, other = (logins["a"].create_session("anna", USERS["anna"]) for _ in range(2))
+    logins[logout_host].end_session(ended)
+    for login in (*logins.values(), consoles.start("d")):
+        assert (login.verify_session(ended), login.verify_session(other)) == ("", "anna")
+
+
+def test_a_logout_outlasts_the_memory_of_the_alert_servers(consoles: Consoles) -> None:
+    session = consoles.start("a").create_session("anna", USERS["anna"])
+    consoles.start("a").end_session(session)
+    consoles.servers.notes.clear()
+    assert [consoles.start(host).verify_session(session) for host in "ab"] == ["", ""]
+
+
+def test_without_alert_servers_only_a_new_login_works(consoles: Consoles) -> None:
+    login = consoles.start("a")
+    old = login.create_session("anna", USERS["anna"])
+    assert login.verify_session(old) == "anna"
+    consoles.start("b").end_session(old)
+    consoles.servers.is_up = False
+    new = login.create_session("anna", USERS["anna"])
+    assert (login.verify_session(old), login.verify_session(new)) == ("", "anna")
+    with pytest.raises(SourceUnavailableError):
+        login.end_session(new)
+    assert login.verify_session(new) == ""
+
+
+def test_an_acknowledgement_is_of_one_incident() -> None:
+    def outage(host: str, minutes_ago: int) -> JsonObject:
+        return {
+            "labels": {"alertname": "HostDown", "host": host},
+            "annotations": {"what": "no answer"},
+            "startsAt": (datetime.now(UTC) - timedelta(minutes=minutes_ago)).isoformat(),
+            "status": {"silencedBy": []},
+        }
+
+    servers = AlertServers()
+    servers.add_note(ACKNOWLEDGED, outage("b", 1)["labels"], "anna")
+    for alert, expected in ((outage("b", 1), "anna"), (outage("b", -1), ""), (outage("c", 1), "")):
+        sources = SimpleNamespace(alerts=[alert].copy, silences=servers.silences)
+        (on_page,) = alerts(cast(Sources, sources), {})
+        (listed,) = read_alerts(Output(0, f"{json.dumps([alert])}\n\n{json.dumps(servers.notes)}\n"))
+        assert on_page["acknowledged_by"] == listed.acknowledged_by == expected
 
 
 @pytest.fixture
-def page(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[str, int]]:
+def page(consoles: Consoles, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[str, int]]:
     """The page as it is served on loopback; nobody has logged in."""
-    monkeypatch.setattr(ConsoleHandler, "login", Login(USERS, "key"), raising=False)
+    monkeypatch.setattr(ConsoleHandler, "login", consoles.start("a"), raising=False)
     with ConsoleServer(socket.create_server(("127.0.0.1", 0)), None) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True)
         thread.start()

@@ -1,6 +1,7 @@
 """Log lines: what is asked for, what answers hold, and how a server gets what it missed."""
 
 import asyncio
+import gzip
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from holdfast.components.victorialogs.service.upkeep import (
     LogServerClient,
     archive_hours,
     find_missing,
+    load_archive,
     parse_timestamp,
     span_condition,
 )
@@ -82,7 +84,7 @@ def test_two_hosts_keep_what_every_host_sends() -> None:
         parts = {part.path: part for part in made.parts[Member("syslogng", host)] if isinstance(part, File)}
         for server in "bc":
             config = parts[f"/etc/syslogng/{server}.conf"]
-            assert f'url("https://{server}:9428/insert/jsonline?' in config.content
+            assert f'url("https://{server}:9429/")' in config.content
             assert config.sensitive
             assert config.mode == 0o600
             assert 'file("/var/log/nginx/access.log"' in config.content
@@ -118,9 +120,9 @@ def test_a_time_is_written_as_a_span_or_as_a_moment(text: str, expected: datetim
 
 
 def test_a_server_gets_the_lines_that_the_other_one_has_more_often() -> None:
-    own = [b'{"_time":"1","_msg":"a"}\n', b'{"_time":"2","_msg":"b"}\n']
-    others = [b'{"_msg":"a","_time":"1"}\n', own[1], own[1], b'{"_time":"3"}\n']
-    assert list(find_missing(own, others)) == [b'{"_time":"2","_msg":"b"}\n', b'{"_time":"3"}\n']
+    first, second, third = (b'{"_time":"2026-12-18T14:00:0%dZ","_msg":"a"}' % second for second in range(3))
+    reordered = b'{"_msg":"a","_time":"2026-12-18T14:00:00Z"}'
+    assert list(find_missing([first, second], [reordered, second, second, third])) == [second, third]
 
 
 def test_a_span_has_its_begin_and_not_its_end() -> None:
@@ -185,3 +187,16 @@ def test_an_archived_hour_never_shrinks(tmp_path: Path, lines: int, kept: int) -
     server = SimpleNamespace(count_lines=lambda *_: {(("a", ""), 0): lines}, query_lines=lambda _: ())
     archive_hours(cast(LogServerClient, server), tmp_path, 7200)
     assert [each.name for each in day.iterdir()] == [f"00.{kept}.jsonl.gz"]
+
+
+def test_a_new_server_loads_the_archived_lines_that_it_lacks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    resent, lost, expired = (b'{"_time":"2026-12-18T14:00:00Z","_msg":"%d"}\n' % number for number in range(3))
+    for day, lines in (("2026-11-01", expired), ("2026-12-18", resent + lost), (".former-1", expired)):
+        (tmp_path / day).mkdir()
+        (tmp_path / day / "14.2.jsonl.gz").write_bytes(gzip.compress(lines))
+    stored = [resent]
+    server = SimpleNamespace(query_lines=lambda _: stored.copy(), insert=stored.extend)
+    monkeypatch.setattr(f"{load_archive.__module__}.wait_for_senders", lambda _: None)
+    for _ in range(2):
+        load_archive(cast(LogServerClient, server), tmp_path, "2026-12-01")
+    assert stored == [resent, lost]

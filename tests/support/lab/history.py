@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 from holdfast.components.prometheus.alert_commands import CURL_WITH_CERTIFICATE
 from holdfast.components.prometheus.build import TSDB
-from holdfast.components.victorialogs.build import INSERT_PATH
+from holdfast.components.victorialogs.service.upkeep import INSERT_PATH
 from tests.support.lab.cluster import LabCluster
 
 CURL = ("curl", "--config", "/etc/victorialogs/curl")

@@ -136,7 +136,8 @@ def _settings_json(context: Context, page: Page) -> str:
         "charts": [[chart.title, chart.unit, chart.expression] for terms in metrics for chart in terms.charts],
         "limits": [[limit.title, limit.usage_expression] for terms in metrics for limit in terms.limits],
         "users": {user: value_mark(password_secret_name(user)) for user in page.users},
-        "sessions": value_mark(SESSION_KEY_SECRET),
+        # A site does not hear of the other one's logouts, so it must not accept its sessions.
+        "sessions": value_mark(SESSION_KEY_SECRET) + context.host.site,
     }
     return json.dumps(settings, indent=1, ensure_ascii=False) + "\n"
 

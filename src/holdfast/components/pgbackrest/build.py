@@ -278,7 +278,8 @@ def data_folders(context: Context) -> tuple[str, ...]:
 def history(context: Context) -> History | None:
     """Return the files to copy from an old repository to a new one.
 
-    The WAL that arrives during the move is copied too, but backups that are made during the move are not.
+    The WAL that arrives during the move is copied too. A backup of that time is not, because the list of backups
+    of a repository in use cannot be replaced.
     """
     if not (databases := context.bindings_of(WalTerms)):
         return None
@@ -300,6 +301,7 @@ def history(context: Context) -> History | None:
             "archive/*/*/*.failed",
         ),
         immutable_files=wal_patterns,
+        unmergeable_files=("backup/*/*/backup.manifest",),
         keys=("archive/*/archive.info",),
         lock=f"{SPOOL}/upkeep.lock",
     )

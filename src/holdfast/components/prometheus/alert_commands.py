@@ -10,6 +10,7 @@ from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
+from holdfast.model.silences import find_acknowledger
 
 _TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/client.crt", "--key", f"{TLS}/client.key")
 CURL_WITH_CERTIFICATE = ("curl", "--silent", "--show-error", *_TLS_OPTIONS)
@@ -48,16 +49,18 @@ def alert_commands(context: Context) -> AlertCommands | None:
         return None
     base_url = f"https://{context.host.address}:{ALERTMANAGER_PORT}"
     curl = (*CURL_WITH_CERTIFICATE, "--max-time", "20")
-    list_url = f"{base_url}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={OPERATORS_RECEIVER}"
+    list_url = f"{base_url}/api/v2/alerts?active=true&inhibited=false&receiver={OPERATORS_RECEIVER}"
     receiver_count = len(MetricsOptions.of(context.layer).alerts)
     test_argv = shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), base_url, *curl) if receiver_count else ()
-    return AlertCommands((*curl, list_url), read_alerts, test_argv)
+    list_argv = (*curl, "--fail", "--fail-early", "--write-out", r"\n", list_url, f"{base_url}/api/v2/silences")
+    return AlertCommands(list_argv, read_alerts, test_argv)
 
 
 def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:
-    """Parse the list of active alerts. Raises ValueError if the request failed."""
+    """Parse the active alerts and the silences, each list on one line. Raises ValueError if the request failed."""
     if output.exit_code:
         raise ValueError(output.stderr.strip() or "no answer")
+    alerts, silences = (json.loads(line) for line in output.stdout.split("\n") if line)
     return tuple(
         ActiveAlert(
             name=alert["labels"]["alertname"],
@@ -67,6 +70,7 @@ def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:
             urgent=alert["labels"].get("severity") == "critical",
             runbook=alert["annotations"].get("runbook", ""),
             runbook_url=alert["annotations"].get("runbook_url", ""),
+            acknowledged_by=find_acknowledger(alert, silences),
         )
-        for alert in json.loads(output.stdout)
+        for alert in alerts
     )

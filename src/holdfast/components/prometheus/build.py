@@ -162,5 +162,6 @@ def history(_context: Context) -> History:
         folder=TSDB,
         user="prometheus",
         files=(block_pattern, f"{block_pattern}/**/*", "chunks_head", "wal", "wal/**/*"),
+        live_files=("chunks_head/*", "wal/**/*"),
         unit=SERVER_UNIT,
     )

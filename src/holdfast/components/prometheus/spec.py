@@ -10,6 +10,7 @@ from pydantic import Field
 from holdfast.model import key_files
 from holdfast.model.fields import Section, Server, matching
 from holdfast.model.finding import Finding, Severity
+from holdfast.model.history import MovingLayer
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.parts import Secret
 from holdfast.model.spec import Layer, Problem, Spec
@@ -86,8 +87,13 @@ def mail_service_secrets(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
 
 
 def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the two hosts that run Prometheus. Each stores all metrics and sends alerts on its own."""
-    return spec.choose_pair(layer.hosts)
+    """Return the two hosts that run Prometheus. Each stores all metrics and sends alerts on its own.
+
+    During a move the old ones run too, so that no alert or sample is missed, and the new ones learn the silences.
+    """
+    old_hosts = layer.old_hosts if isinstance(layer, MovingLayer) else ()
+    site_hosts = {host.name for host in spec.hosts}
+    return tuple(sorted({*spec.choose_pair(layer.hosts), *site_hosts.intersection(old_hosts)}))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:

@@ -8,10 +8,11 @@ from collections.abc import Iterable
 from dataclasses import asdict
 
 from holdfast.model.component import Binding, Context, Declaration, Need
+from holdfast.model.logs import LogIntakeTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, systemd_unit, value_mark
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
-from holdfast.model.terms import LogFileTerms, LogStoreTerms
+from holdfast.model.terms import LogFileTerms
 
 NAME = "syslogng"
 FOLDER = f"/etc/{NAME}"
@@ -30,7 +31,9 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     The sender need not start after the servers, because lines wait in the journal until a server accepts them.
     """
     log_files = Need("log-file", scope="here", starts_first=False, optional=True, connects=False)
-    return Declaration(needs=(Need("log-store", starts_first=False), log_files))
+    # When a log server moves, its old host is no longer a member, but must still reach the new server.
+    backfill = Need("log-store", starts_first=False)
+    return Declaration(needs=(Need("log-intake", starts_first=False), backfill, log_files))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -42,7 +45,7 @@ def build(context: Context) -> tuple[Part, ...]:
         User(NAME, groups=("systemd-journal", "adm")),
         Directory(FOLDER),
         File(f"{FOLDER}/ca.crt", value_mark("pki/ca.crt")),
-        *(part for server in context.bindings_of(LogStoreTerms) for part in _sender_parts(context, server)),
+        *(part for server in context.bindings_of(LogIntakeTerms) for part in _sender_parts(context, server)),
     )
 
 
@@ -51,7 +54,7 @@ def sender_unit(server: str) -> str:
     return f"{NAME}-{server}.service"
 
 
-def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
+def _sender_parts(context: Context, server: Binding[LogIntakeTerms]) -> Iterable[Part]:
     server_name, terms = server.host.name, server.offer.terms
     unit = sender_unit(server_name)
     config = f"{FOLDER}/{server_name}.conf"
@@ -59,7 +62,7 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
         __package__,
         "sender.conf.j2",
         host=context.host.name,
-        url=f"https://{server_name}:{server.offer.port}{terms.path}",
+        url=f"https://{server_name}:{server.offer.port}/",
         user=terms.user,
         password=value_mark(terms.secret),
         folder=FOLDER,

@@ -9,33 +9,35 @@ from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.debian import Debian
 from holdfast.model.history import History
+from holdfast.model.logs import LogIntakeTerms
 from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value_mark
-from holdfast.model.programs import CURRENT_VERSION, LIBRARY, launcher_file
+from holdfast.model.programs import CURRENT_VERSION, LIBRARY, NODE, code_digest_file, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program_source, read_table, render
 from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
 
-PORT = 9428
+# Hosts send their lines to the intake, `service/intake.py`.
+PORT, INTAKE_PORT = 9428, 9429
 NAME = "victorialogs"
 FOLDER = f"/etc/{NAME}"
 EXECUTABLE, MAINTENANCE_PROGRAM = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
 UNIT, TIMER, MAINTENANCE_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-upkeep.service"
+INTAKE_UNIT = f"{NAME}-intake.service"
 # The archive has one compressed file for each hour.
 ARCHIVE = f"/var/lib/{NAME}-archive"
 # The server's live data, with one folder for each day.
 PARTITIONS = f"/var/lib/{NAME}/partitions"
 LOGIN, PASSWORD_SECRET = "holdfast", "logs/password"
-# The URL names the fields that hold a line's time, message and origin.
-INSERT_PATH = "/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file"
 # Compiling takes a minute on two processors, and longer on a small, busy server.
 BUILD_TIMEOUT_S = 1800.0
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer log storage to every host. Each of the two log servers needs the other, to fetch missing lines."""
-    store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD_SECRET), PORT)
+    store = Offer(LogStoreTerms(path="", user=LOGIN, secret=PASSWORD_SECRET), PORT)
+    intake = Offer(LogIntakeTerms(user=LOGIN, secret=PASSWORD_SECRET), INTAKE_PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
-    offers = (store, archive) if is_archived(spec) else (store,)
+    offers = (store, intake, archive) if is_archived(spec) else (store, intake)
     return Declaration(offers, needs=(Need("log-store", starts_first=False),))
 
 
@@ -62,7 +64,16 @@ def build(context: Context) -> tuple[Part, ...]:
         _compile_step(context.spec.debian),
         *running_unit(UNIT, _render_unit(context)),
         *_maintenance_parts(context),
+        *_intake_parts(host),
     )
+
+
+def _intake_parts(host: Host) -> Iterable[Part]:
+    service = render(
+        __package__, "intake.service.j2", name=NAME, node=NODE, folder=FOLDER, address=host.address, port=INTAKE_PORT
+    )
+    yield code_digest_file(INTAKE_UNIT, f"{NAME} intake")
+    yield from running_unit(INTAKE_UNIT, service)
 
 
 def _compile_step(debian: Debian) -> Step:
@@ -130,11 +141,20 @@ def history(context: Context) -> History:
 
     The archive is copied as files. The live lines are *backfilled*: the old server sends those that the new one
     lacks. Copying them as files would duplicate lines, because hosts also send their journals to a new server.
+    If the old server dies first, the new one loads the archive instead.
     """
     # The source code of `service/upkeep.py` is passed as an argument, because the old server's host may have an older
     # version installed. That code imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0,
     # from the working directory `LIBRARY`. flock waits for any backfill left running by an interrupted apply.
     environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
     python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
-    backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
-    return History(ARCHIVE, user=NAME, files=("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill_argv=backfill)
+    locked = ("runuser", "-u", NAME, "--", "flock", ARCHIVE)
+    salvage = (*locked, MAINTENANCE_PROGRAM, FOLDER, LogsOptions.of(context.layer).keep.removesuffix("d"))
+    return History(
+        ARCHIVE,
+        user=NAME,
+        files=("[0-9]*", "[0-9]*/*.gz"),
+        lock=ARCHIVE,
+        backfill_argv=(*locked, *python, FOLDER, f"{context.host.name}:{PORT}"),
+        salvage_argv=salvage if is_archived(context.spec) else (),
+    )

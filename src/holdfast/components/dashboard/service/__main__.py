@@ -12,11 +12,12 @@ from pathlib import Path
 
 from holdfast.host.waiting import FOREVER, holds_within
 
-from .login import Login
+from .login import Login, Logouts
 from .sources import Sources
 from .web import ConsoleHandler, ConsoleServer
 
 IDLE_TIMEOUT_S = 600.0
+LOGOUTS_FILE = Path("/var/lib/dashboard/logouts")
 # systemd passes the sockets as consecutive file descriptors, beginning with this one.
 FIRST_SOCKET_FD = 3
 
@@ -25,8 +26,9 @@ def main() -> None:
     """Serve until `IDLE_TIMEOUT_S` have passed without a request."""
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "settings.json").read_text())
-    ConsoleHandler.login = Login(settings["users"], settings["sessions"])
     ConsoleHandler.sources = Sources(settings, folder)
+    logouts = Logouts(ConsoleHandler.sources, LOGOUTS_FILE)
+    ConsoleHandler.login = Login(settings["users"], settings["sessions"], logouts)
     for descriptor in range(FIRST_SOCKET_FD, FIRST_SOCKET_FD + int(os.environ["LISTEN_FDS"])):
         listener = socket.socket(fileno=descriptor)
         # Connections to localhost come through an SSH tunnel, and need no TLS.

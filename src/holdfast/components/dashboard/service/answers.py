@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
+from holdfast.model.silences import find_acknowledger
 from holdfast.model.traffic import AGES_S, SLUGGISH_S, classify_request, merge_buckets
 from holdfast.model.traffic_analysis import assess_traffic
 
@@ -80,6 +81,7 @@ def requests(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]
 
 def alerts(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
     """Return the active alerts. Unacknowledged ones come first, and within each group the urgent ones come first."""
+    silences = sources.silences()
     active_alerts = [
         {
             "labels": alert["labels"],
@@ -88,9 +90,10 @@ def alerts(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
             "topic": alert["annotations"].get("runbook", "").rpartition(" ")[2],
             "since": alert["startsAt"],
             "urgent": alert["labels"].get("severity") == "critical",
-            "acknowledged": bool(alert["status"]["silencedBy"]),
+            "acknowledged": bool(acknowledger),
+            "acknowledged_by": acknowledger,
         }
-        for alert in sources.alerts()
+        for alert, acknowledger in ((alert, find_acknowledger(alert, silences)) for alert in sources.alerts())
     ]
     return sorted(active_alerts, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
 

@@ -4,17 +4,17 @@ import base64
 import json
 import ssl
 from collections.abc import Iterable, Mapping
-from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+from holdfast.model.silences import JsonObject, make_note
+
 # The timeout for connecting is short, so that a dead server is skipped quickly. The timeout for the answer is longer,
 # because a query may read much data.
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
-SILENCE_DURATION = timedelta(hours=12)
 FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
@@ -50,16 +50,24 @@ class Sources:
         """Return the active alerts, including acknowledged ones. Raises SourceUnavailableError."""
         receiver = self.settings["receiver"]
         path = f"alerts?active=true&inhibited=false&receiver={receiver}"
-        active_alerts: list[dict[str, Any]] = self._call_alertmanager("GET", path)
+        active_alerts: list[dict[str, Any]] = self._ask_alertmanager(path)
         return active_alerts
 
-    def acknowledge(self, labels: Mapping[str, str], user: str) -> None:
-        """Silence the alert with these labels, because ``user`` is working on it. Raises SourceUnavailableError."""
-        now = datetime.now(UTC)
-        begin, end = now.isoformat(), (now + SILENCE_DURATION).isoformat()
-        matchers = [{"name": name, "value": text, "isRegex": False, "isEqual": True} for name, text in labels.items()]
-        silence = {"matchers": matchers, "startsAt": begin, "endsAt": end, "createdBy": user, "comment": "seen"}
-        self._call_alertmanager("POST", "silences", json.dumps(silence))
+    def silences(self) -> list[JsonObject]:
+        """Return all silences, including notes. Raises SourceUnavailableError."""
+        return list(self._ask_alertmanager("silences"))
+
+    def add_note(self, kind: str, labels: Mapping[str, str], user: str) -> None:
+        """Store a note of `model/silences.py`. Raises SourceUnavailableError if no server has accepted it."""
+        note, servers, reasons = json.dumps(make_note(kind, labels, user)), self.settings["alerts"], []
+        # The servers would tell each other, but too late for the next request.
+        for server in servers:
+            try:
+                self._request([server], "POST", "/api/v2/silences", note, {"Content-Type": "application/json"})
+            except SourceUnavailableError as error:
+                reasons.append(str(error))
+        if len(reasons) == len(servers):
+            raise SourceUnavailableError("; ".join(reasons))
 
     def log_lines(self, query: str, limit: int) -> list[dict[str, Any]]:
         """Return the newest log lines that match a LogsQL query, oldest first. Raises SourceUnavailableError."""
@@ -80,9 +88,8 @@ class Sources:
         result: list[Any] = json.loads(text)["data"]["result"]
         return result
 
-    def _call_alertmanager(self, method: str, path: str, body: str = "") -> Any:
-        headers = {"Content-Type": "application/json"}
-        return json.loads(self._request(self.settings["alerts"], method, f"/api/v2/{path}", body, headers))
+    def _ask_alertmanager(self, path: str) -> Any:
+        return json.loads(self._request(self.settings["alerts"], "GET", f"/api/v2/{path}", "", {}))
 
     def _request(self, servers: Iterable[str], method: str, path: str, body: str, headers: Mapping[str, str]) -> str:
         reasons = []

@@ -15,6 +15,8 @@ from socket import SHUT_RDWR, socket
 from typing import Any, ClassVar
 from urllib.parse import parse_qs, urlsplit
 
+from holdfast.model.silences import ACKNOWLEDGED
+
 from .answers import API_HANDLERS
 from .login import Login
 from .sources import Sources, SourceUnavailableError
@@ -40,6 +42,10 @@ RUNBOOK_HEADERS = {
 COOKIE = "holdfast"
 # The query string of the login page after a wrong password.
 WRONG_PASSWORD_QUERY = "wrong"  # noqa: S105
+LOGOUT_INCOMPLETE = (
+    b"You are logged out on this host. The other hosts could not be told, because no alert server answers. "
+    b"Reload this page when one is back."
+)
 # A request body must be smaller than 100,000 bytes.
 CONTENT_LENGTH_PATTERN = re.compile(r"[0-9]{1,5}")
 WRONG_PASSWORD_DELAY_S = 1.0
@@ -133,23 +139,34 @@ class ConsoleHandler(BaseHTTPRequestHandler):
                 time.sleep(WRONG_PASSWORD_DELAY_S)
             self._redirect_to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
         elif self.path == "/logout":
-            self._redirect_to_page("", "")
+            self._log_out()
         elif not (user := self._authenticate()):
             self._send(HTTPStatus.UNAUTHORIZED)
         elif self.path == "/api/acknowledge" and self.headers.get_content_type() == "application/json":
-            self._send_json(lambda: self.sources.acknowledge(json.loads(body), user))
+            self._send_json(lambda: self.sources.add_note(ACKNOWLEDGED, json.loads(body), user))
         else:
             self._send(HTTPStatus.NOT_FOUND)
 
     def log_message(self, *_args: object) -> None:
         """Log no requests, for the users' privacy."""
 
+    def _log_out(self) -> None:
+        try:
+            self.login.end_session(self._read_session())
+        except SourceUnavailableError:
+            self._send(HTTPStatus.BAD_GATEWAY, LOGOUT_INCOMPLETE, {"Content-Type": "text/plain"})
+        else:
+            self._redirect_to_page("", "")
+
     def _authenticate(self) -> str:
+        return self.login.verify_session(self._read_session())
+
+    def _read_session(self) -> str:
         try:
             cookies = SimpleCookie(self.headers.get("Cookie", ""))
         except CookieError:
             return ""
-        return self.login.verify_session(cookies[COOKIE].value) if COOKIE in cookies else ""
+        return cookies[COOKIE].value if COOKIE in cookies else ""
 
     def _redirect_to_page(self, session: str, query: str) -> None:
         secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""

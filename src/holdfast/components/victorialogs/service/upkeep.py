@@ -5,11 +5,13 @@ fetched only if it is older than the newest line received from that host. The ho
 
 victorialogs-upkeep FOLDER          fetch and archive; FOLDER has the settings, the password and the CA's certificate
 victorialogs-upkeep FOLDER SERVER   instead, copy this server's lines to SERVER (HOST:PORT)
+victorialogs-upkeep FOLDER DAYS     instead, load the last DAYS days of the archive into this server
 """
 
 import base64
 import gzip
 import json
+import re
 import ssl
 import sys
 import time
@@ -43,6 +45,9 @@ NEW_SOURCE_DELAY_S = 86400.0
 STALLED_S = 30.0
 DAY_S, HOUR_S, MINUTE_S = 86400, 3600, 60
 TIMEOUT_S = 120.0
+# The server stores this text, with a link, in place of an empty message.
+EMPTY_MESSAGE = "missing _msg field"
+NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 # The host that wrote a line, and the log file ("" for the journal). Lines are ordered only within a source.
 Source = tuple[str, str]
@@ -53,8 +58,8 @@ class LogServerClient:
 
     def __init__(self, address: str, folder: Path) -> None:
         self.address = address
-        login = f"holdfast:{(folder / 'password').read_text()}"
-        self._headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
+        credentials = f"holdfast:{(folder / 'password').read_text()}"
+        self.login = f"Basic {base64.b64encode(credentials.encode()).decode()}"
         self._tls = ssl.create_default_context(cafile=str(folder / "tls/ca.crt"))
 
     def query_lines(self, query: str) -> Iterator[bytes]:
@@ -71,7 +76,7 @@ class LogServerClient:
     def _post(self, path: str, body: str | Iterable[bytes], content_type: str) -> Iterator[HTTPResponse]:
         connection = HTTPSConnection(self.address, timeout=TIMEOUT_S, context=self._tls)
         try:
-            connection.request("POST", path, body, {**self._headers, "Content-Type": content_type})
+            connection.request("POST", path, body, {"Authorization": self.login, "Content-Type": content_type})
             response = connection.getresponse()
             if response.status not in (HTTPStatus.OK, HTTPStatus.NO_CONTENT):
                 raise HTTPException(f"{response.status}: {response.read()[:500].decode(errors='replace')}")
@@ -84,9 +89,9 @@ class LogServerClient:
         rows = map(json.loads, self.query_lines(f"{condition} | stats by (_time:{step_s}s, host, file) count() n"))
         return {(source_of(row), int(parse_timestamp(row["_time"]))): int(row["n"]) for row in rows}
 
-    def fetch_newest_times(self) -> dict[Source, float]:
-        """Return when the newest line of each source was written."""
-        rows = map(json.loads, self.query_lines("* | stats by (host, file) max(_time) newest"))
+    def fetch_newest_times(self, condition: str = "*") -> dict[Source, float]:
+        """Return when the newest matching line of each source was written."""
+        rows = map(json.loads, self.query_lines(f"{condition} | stats by (host, file) max(_time) newest"))
         return {source_of(row): parse_timestamp(row["newest"]) for row in rows}
 
 
@@ -109,16 +114,29 @@ def span_condition(source: Source, begin_s: float, end_s: float) -> str:
 
 def find_missing(receiver_lines: Iterable[bytes], sender_lines: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the sender's lines that the receiver lacks. Repeated lines are matched by count."""
-    unmatched = Counter(map(_normalize_line, receiver_lines))
+    unmatched = Counter(map(_hash_line, receiver_lines))
     for line in sender_lines:
-        if unmatched[_normalize_line(line)]:
-            unmatched[_normalize_line(line)] -= 1
+        if unmatched[line_hash := _hash_line(line)]:
+            unmatched[line_hash] -= 1
         else:
             yield line
 
 
-def _normalize_line(line: bytes) -> str:
-    return json.dumps(json.loads(line), sort_keys=True)
+def _hash_line(line: bytes) -> int:
+    """Return a number that is the same for a line as a host sends it, and as any server returns it."""
+    fields = json.loads(line)
+    time_s = parse_timestamp(fields.pop("_time"))
+    return hash((time_s, frozenset(_stored_fields(fields))))
+
+
+def _stored_fields(fields: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
+    """Yield the fields that the server keeps. It flattens objects, drops empty values, and may respell numbers."""
+    for name, content in fields.items():
+        text = "" if content is None else str(content)
+        if isinstance(content, dict):
+            yield from _stored_fields(content, f"{prefix}{name}.")
+        elif text and not name.startswith("_stream") and not text.startswith(EMPTY_MESSAGE):
+            yield f"{prefix}{name}", f"{float(text):.14g}" if NUMBER.fullmatch(text) else text
 
 
 def copy_missing_lines(receiver: LogServerClient, sender: LogServerClient, end_times: dict[Source, float]) -> int:
@@ -148,22 +166,37 @@ def copy_missing_lines(receiver: LogServerClient, sender: LogServerClient, end_t
     return copied_count
 
 
+def wait_for_senders(new_server: LogServerClient) -> None:
+    """Wait until the hosts have sent a new server the lines that they had written before this call."""
+    end_s, last_progress, last_change_s = time.time(), dict[Source, float](), 0.0
+    # The loop needs no timeout: it ends when the progress stops, and the progress cannot go beyond ``end_s``.
+    for elapsed_s in polls(FOREVER, SETTLED_S / 3):
+        progress = {source: min(end_s, newest_s) for source, newest_s in new_server.fetch_newest_times().items()}
+        if progress != last_progress:
+            last_progress, last_change_s = progress, elapsed_s
+        if elapsed_s - last_change_s >= STALLED_S:
+            return
+
+
 def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
     """Wait until the hosts have sent their journals to the new server. Then copy the lines that it still lacks."""
     end_times = old_server.fetch_newest_times()
-    last_progress, last_change_s = dict[Source, float](), 0.0
-    # The loop needs no timeout: it ends when the progress stops, and the progress cannot go beyond ``end_times``.
-    for elapsed_s in polls(FOREVER, SETTLED_S / 3):
-        newest_times = new_server.fetch_newest_times()
-        progress = {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
-        if progress != last_progress:
-            last_progress, last_change_s = progress, elapsed_s
-        has_caught_up = last_progress == end_times
-        required_quiet_s = SETTLED_S if has_caught_up else STALLED_S
-        if elapsed_s - last_change_s >= required_quiet_s:
-            break
+    wait_for_senders(new_server)
     # End times are exclusive, so add a millisecond to include the last line.
     copy_missing_lines(new_server, old_server, {source: end_s + 0.001 for source, end_s in end_times.items()})
+
+
+def load_archive(new_server: LogServerClient, folder: Path, oldest_day: str) -> None:
+    """Like `backfill`, but from the archived hours in ``folder``, beginning with ``oldest_day``."""
+    wait_for_senders(new_server)
+    for path in sorted(path for path in folder.glob("[0-9]*/*.gz") if path.parent.name >= oldest_day):
+        begin = datetime.fromisoformat(f"{path.parent.name}T{path.name[:2]}:00Z")
+        with gzip.open(path) as file:
+            new_server.insert(find_missing(new_server.query_lines(_hour_condition(begin)), file))
+
+
+def _hour_condition(begin: datetime) -> str:
+    return f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"
 
 
 def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
@@ -188,7 +221,7 @@ def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
         if any(int(old_path.name.split(".")[1]) >= count for old_path in old_paths):
             continue
         with files.replacing(path, 0o640) as temporary, gzip.open(temporary, "wb") as file:
-            file.writelines(server.query_lines(f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"))
+            file.writelines(server.query_lines(_hour_condition(begin)))
         for old_path in old_paths:
             old_path.unlink()
 
@@ -210,6 +243,13 @@ def main() -> None:
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "upkeep.json").read_text())
     server = LogServerClient(settings["own"], folder)
+    if sys.argv[2:] and sys.argv[2].isdecimal():
+        oldest_day = f"{datetime.now(UTC) - timedelta(days=int(sys.argv[2])):%F}"
+        try:
+            load_archive(server, Path(settings["archive"]["folder"]), oldest_day)
+        except (OSError, HTTPException) as error:
+            sys.exit(f"cannot load the archived log lines: {error}. Apply again when the log server is up")
+        return
     if sys.argv[2:]:
         try:
             backfill(LogServerClient(sys.argv[2], folder), server)
