@@ -82,7 +82,8 @@ def test_what_it_says_of_migrations_is_what_it_offers(engine: str) -> None:
         each.offer.terms.migrations for each in design.contexts[design.members_of("app")[0]].bindings_of(SqlTerms)
     }
     lacks = guarantees_of(engine).missing_features
-    assert (terms is None) == (Feature.MIGRATION_GUARD in lacks) == (Feature.RELEASE_ROLLBACK in lacks)
+    assert terms
+    assert terms.watches_locks == (Feature.MIGRATION_GUARD not in lacks)
 
 
 def test_it_can_be_switched_over_restored_drilled_and_kept_at_two_sites(engine: str) -> None:

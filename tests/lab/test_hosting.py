@@ -203,7 +203,8 @@ def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:
         assert "the backup of files to b failed" in json.dumps(site.status())
     finally:
         site.inside("a", *AS_APP, "sh", "-c", f"rm {own}; mv {own}.away {own}")
-    restic = ("restic", "--repo=/var/lib/restic/repository", "--password-file=/etc/restic/key", "--no-lock")
+    repository = ("--repo=/var/lib/restic/repository/files-app", "--password-file=/etc/restic/files-app.key")
+    restic = ("restic", *repository, "--no-lock")
     saved = site.inside("b", *restic, "ls", "--host=a", "--tag=app", "latest")
     assert ("/var/lib/app/scratch" in saved, "of-the-wiki" in saved) == (True, False)
     site.holdfast("backup", "run", "-y", timeout_s=600)

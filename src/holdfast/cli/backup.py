@@ -45,7 +45,8 @@ def backup_check(
 ) -> None:
     """Check that every repository has a usable backup and receives new WAL or binlog. Exit code 3 if not.
 
-    Using a server's keys, it also tries to delete a test file in each off-site storage, and warns if that succeeds.
+    Using a server's keys, it also tries to delete a test file in each off-site storage. Unless that shows the backups
+    to be protected, the exit code is 3 too; the storage's option `deletable: true` accepts the risk.
     """
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
@@ -60,6 +61,7 @@ def backup_check(
         for problem in (listing.unrestorable_reason, listing.newest_backup_problem)
         if problem
     ]
+    problems += [canary.problem for canary in canaries if canary.problem]
     if unlisted_names:
         problems.append(f"no repository lists a backup of: {', '.join(unlisted_names)}. Next: holdfast backup run")
     if problems or not backups:

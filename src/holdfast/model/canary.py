@@ -20,10 +20,20 @@ class Verdict(StrEnum):
 class Canary:
     """The result of trying to delete a small file in an off-site storage with the credentials that ``host`` has.
 
-    ``place`` names the storage, and ``why`` explains the verdict. The field names are keys of the JSON output.
+    ``place`` names the storage, and ``why`` explains the verdict. ``accepted`` is true if the cluster file accepts
+    that the storage's backups can be deleted. The field names are keys of the JSON output.
     """
 
     place: str
     host: str
     verdict: Verdict
     why: str
+    accepted: bool = False
+
+    @property
+    def problem(self) -> str:
+        """Why `holdfast backup check` fails; "" if the backups are protected, or the cluster file accepts the risk."""
+        if self.accepted or self.verdict is Verdict.PROTECTED:
+            return ""
+        remedy = "protect it, or accept that with `deletable: true` among its options"
+        return f"{self.place} is not known to be safe from deletion (verdict `{self.verdict}`): {remedy}"

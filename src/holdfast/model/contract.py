@@ -207,10 +207,13 @@ class Recovery:
 
     - ``search(context, target_text)``: the search for the recovery target that the operator has named.
     - ``restore(contexts, readings, target)``: the tasks that restore the members to that target.
+    - ``has_database(context, name)``: a command that succeeds if a restore of only this database would leave the
+      present one in use.
     """
 
     search: Callable[[Context, str], TargetSearch]
     restore: Callable[[tuple[Context, ...], Mapping[Member, Reading], RecoveryTarget], tuple[Task, ...]]
+    has_database: Callable[[Context, str], tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,6 +294,8 @@ class Component:
     - ``drain(context, server)``: the commands that stop its traffic to the member ``server`` before that member is
       changed, and resume it afterwards; None if it sends no traffic to ``server``.
     - ``drain_host``: the commands to run before and after its own host is patched. Both must be idempotent.
+    - ``empty_cache``: the command that deletes a member's logins, jobs and cached data after a restore of their
+      database; () for none. If the members are ``replicated``, it is run on one of them.
     """
 
     name: str
@@ -310,6 +315,7 @@ class Component:
     system: bool = False
     drain: Callable[[Context, Member], Drain | None] | None = None
     drain_host: Callable[[Context], Drain | None] = lambda _context: None
+    empty_cache: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     rules: Rules = Rules()
     leading: Leading = Leading()
     membership: Membership = Membership()

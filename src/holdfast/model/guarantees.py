@@ -14,7 +14,6 @@ class Feature(Enum):
     SESSION_DRAIN = "a switchover lets short transactions finish"
     LARGE_CHANGES = "a very large change blocks only its own session"
     EXACT_RESTORE = "point-in-time recovery is exact to the microsecond"
-    RELEASE_ROLLBACK = "a restore also restores the release that matches the data"
     MIGRATION_GUARD = "a migration that blocks customers is aborted"
     STANDBY_REWIND = "a lost site can return as the standby without a full copy"
     COUNTED_LOSS = "`site switch --lost` counts the lost transactions"

@@ -62,10 +62,14 @@ class Migrations:
 
     - ``subcommand``: the subcommand of Holdfast's program that runs them, and records for which release they ran.
     - ``client_package``: the Debian package that the subcommand needs.
+    - ``watches_locks``: whether the subcommand can abort a migration that blocks other sessions.
+    - ``replaces_file``: whether versions before 2.0 recorded the releases in a file on each host instead.
     """
 
     subcommand: str
     client_package: str
+    watches_locks: bool = True
+    replaces_file: bool = False
 
 
 @dataclass(frozen=True, slots=True)

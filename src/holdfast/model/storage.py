@@ -21,6 +21,12 @@ Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the absolute path of a di
 class OffsiteStorage(Section):
     """Base of the off-site storages."""
 
+    deletable: bool = Field(
+        default=False,
+        description="Accepts that whoever takes over a server may be able to delete the backups in this storage. "
+        "Otherwise `holdfast backup check` fails unless it finds them protected.",
+    )
+
     @property
     def location(self) -> str:
         """The location, for display."""
@@ -105,6 +111,11 @@ class BackupOptions(Options):
     check: Mapping[str, str] = Field(
         default_factory=dict,
         description="Queries for the restore test, by database name. The test fails on an empty, 0 or false result.",
+    )
+    key_per_application: bool = Field(
+        default=True,
+        description="Encrypts the backups of each application's files with a key of its own. With `false`, every "
+        "host that makes backups can read the files of all applications.",
     )
 
 

@@ -25,6 +25,7 @@ class Task:
     - ``low_priority``: whether it runs at lower priority than everything that serves customers.
     - ``always_runs``: whether it runs even if no member is pending. This is needed if the readings may show a result
       that an earlier step of the operation has invalidated, such as a backup from before a restore.
+    - ``only_prepares``: whether it is a first step of a restore that leaves the running database as it is.
     """
 
     member: Member
@@ -36,6 +37,7 @@ class Task:
     timeout_s: float = 60.0
     low_priority: bool = False
     always_runs: bool = False
+    only_prepares: bool = False
 
 
 def until_role_left(member: Member, *roles: str) -> Pending:

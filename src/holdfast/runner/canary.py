@@ -6,7 +6,7 @@ A server writes a test file, the *canary*, beside the backups and tries to destr
 import asyncio
 
 from holdfast.model.canary import Canary, Verdict
-from holdfast.model.storage import offsite_folder_of, repositories
+from holdfast.model.storage import OffsiteStorage, offsite_folder_of, repositories
 from holdfast.runner import agent
 from holdfast.runner.cluster import Cluster
 from holdfast.wire.base import Wire, WireError
@@ -29,13 +29,13 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
                 target = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site_spec)}
                 # The names of a repository's key files begin with its number and a dot. Send that path prefix.
                 request = target | {"keys": f"{key_folders[host]}/{repository.number}."}
-                attempts.append(_try_canary(repository.location, host, fleet.wires[host], request))
+                attempts.append(_try_canary(repository.offsite, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
 
-async def _try_canary(location: str, host: str, wire: Wire, request: agent.Data) -> Canary:
+async def _try_canary(storage: OffsiteStorage, host: str, wire: Wire, request: agent.Data) -> Canary:
     try:
         result = await agent.ask(wire, "canary", request)
     except (agent.HelperError, WireError) as error:
-        return Canary(location, host, Verdict.UNKNOWN, str(error))
-    return Canary(location, host, Verdict(result["verdict"]), result["reason"])
+        return Canary(storage.location, host, Verdict.UNKNOWN, str(error), storage.deletable)
+    return Canary(storage.location, host, Verdict(result["verdict"]), result["reason"], storage.deletable)

@@ -1,6 +1,6 @@
 """Plan operations. An operation is a list of steps that change a running cluster, such as a switchover or restore."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from math import inf
@@ -12,6 +12,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.restore import RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.model.updates import PatchOrder
+from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import is_leader, members_in_roles, refuse_unknown_leader
 from holdfast.runner.plan import Plan
@@ -41,6 +42,8 @@ class MatchRelease:
     - ``roll_back_to``: a function that takes the ID of an earlier release, selects that release, and returns the
       resulting design. It returns None if the operator wants no rollback or that release is gone. In that case, the
       migrations of the live release are run again.
+    - ``expected_release``: the release that was live at the recovery target, or "". It is taken if the restored data
+      is older than its record of releases.
 
     The remaining fields are display text, as in `Task`.
     """
@@ -49,6 +52,7 @@ class MatchRelease:
     release: str
     roll_back_to: Callable[[str], Design | None]
     description: str
+    expected_release: str = ""
     reason: str = "the release must match the restored schema"
     interruption: str = ""
 
@@ -65,6 +69,19 @@ class Patch:
 
 
 @dataclass(frozen=True, slots=True)
+class Action:
+    """A step that calls ``run``, which may be repeated. The other fields are display text, as in `Task`."""
+
+    run: Callable[[RunContext], Awaitable[None]]
+    description: str
+    reason: str
+    interruption: str = ""
+
+
+OperationStep = Task | Plan | Restart | MatchRelease | Patch | Action
+
+
+@dataclass(frozen=True, slots=True)
 class Operation:
     """An ordered list of steps: tasks from components, restarts, and plans that bring the servers to the design.
 
@@ -76,7 +93,7 @@ class Operation:
     """
 
     command: str
-    steps: tuple[Task | Plan | Restart | MatchRelease | Patch, ...]
+    steps: tuple[OperationStep, ...]
     planned_s: float = -inf
 
 
@@ -249,13 +266,17 @@ def plan_restore(
     targets: tuple[RecoveryTarget, ...],
     readings: Mapping[Member, Reading],
     excluded_hosts: frozenset[str],
-    release_steps: tuple[MatchRelease, ...] = (),
+    add_application_steps: Callable[[RecoveryTarget, tuple[Task, ...], bool], tuple[OperationStep, ...]] = (
+        lambda _target, tasks, _is_pending: tasks
+    ),
+    are_applications_held: bool = False,
 ) -> tuple[RecoveryTarget, Operation]:
     """Choose a recovery target, and return it with the operation that restores a component and then backs it up.
 
     The first of the ``targets`` whose restore or subsequent backup is still pending is chosen. The caller lists the
-    target of an interrupted restore first, so that it is resumed. ``release_steps`` adjust the applications that use
-    the data.
+    target of an interrupted restore first, so that it is resumed. A restore that has begun is also pending while
+    ``are_applications_held``. ``add_application_steps`` gets the target, its tasks and whether they are pending, and
+    surrounds the tasks with the steps for the applications that use the data.
     """
     recovery = design.components[component].recovery
     contexts = tuple(
@@ -271,13 +292,14 @@ def plan_restore(
         backup_steps = backup_tasks(design, target.restore_started_at or datetime.now(UTC), excluded_hosts)
         if not backup_steps:
             raise RunError(NO_BACKUPS)
-        if any(tuple(task.pending(readings)) for task in tasks):
+        is_held = are_applications_held and target.restore_started_at
+        if is_held or any(tuple(task.pending(readings)) for task in tasks):
             # Make the backup steps run unconditionally. Otherwise a scheduled backup that finishes as the restore
             # begins would make them look done, although it holds the old data.
             forced_backup_steps = (replace(task, always_runs=True) for task in backup_steps)
-            return target, Operation(command, (*tasks, *release_steps, *forced_backup_steps))
+            return target, Operation(command, (*add_application_steps(target, tasks, True), *forced_backup_steps))
         if any(tuple(task.pending(readings)) for task in backup_steps):
-            return target, Operation(command, (*tasks, *release_steps, *backup_steps))
+            return target, Operation(command, (*add_application_steps(target, tasks, False), *backup_steps))
     raise RunError(f"{component} is already at that recovery target")
 
 

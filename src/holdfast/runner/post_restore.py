@@ -48,8 +48,8 @@ async def match_release(ctx: RunContext, step: MatchRelease) -> None:
         await asyncio.sleep(RETRY_INTERVAL_S)
     if step.release in migration_times:
         return
-    latest_release = max(migration_times, key=lambda release: migration_times[release], default="")
-    design = step.roll_back_to(latest_release) if latest_release else None
+    latest_release = max(migration_times, key=lambda release: migration_times[release], default=step.expected_release)
+    design = step.roll_back_to(latest_release) if latest_release not in ("", step.release) else None
     if design:
         ctx.report(f"{step.component} rolls back to release {latest_release[:12]}, which matches its data")
     else:

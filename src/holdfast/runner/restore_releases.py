@@ -38,8 +38,16 @@ def release_steps(
             migration_times = asyncio.run(cluster.fetch_migration_times(component)) if target_time else {}
             history = Releases.beside(cluster.file).history(layer)
             description = describe_release_match(layer, migration_times, target_time, history, keep_release)
-            steps.append(MatchRelease(component, release, _make_rollback(cluster, layer, keep_release), description))
+            rollback = _make_rollback(cluster, layer, keep_release)
+            expected_release = _find_release_at(migration_times, target_time)
+            steps.append(MatchRelease(component, release, rollback, description, expected_release))
     return tuple(steps)
+
+
+def _find_release_at(migration_times: Mapping[str, datetime], moment: datetime | None) -> str:
+    """Return the last release whose migration had run by a time; "" if there is none."""
+    earlier_releases = (release for release, ran_at in migration_times.items() if moment and ran_at <= moment)
+    return max(earlier_releases, key=lambda release: migration_times[release], default="")
 
 
 def _make_rollback(cluster: Cluster, layer: str, keep_release: bool) -> Callable[[str], Design | None]:
@@ -77,7 +85,7 @@ def describe_release_match(
     if not later_releases:
         return f"the release of {layer} is checked against the restored data: {migration_note}"
     earlier_releases = [release for release in releases if release not in later_releases]
-    matching_release = max(earlier_releases, key=lambda release: migration_times[release], default="")
+    matching_release = _find_release_at(migration_times, target_time)
     later_text = " and ".join(
         f"{release[:12]} ({migration_times[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later_releases
     )

@@ -50,7 +50,8 @@ def _canary_line(canary: Canary) -> Line:
     message = f"{canary.place}: {_VERDICT_MESSAGES[canary.verdict].format(canary.host)}: {clean(canary.why)}"
     if canary.verdict is Verdict.PROTECTED:
         return make_line((f"✔ {message}", "green"), hang=2)
-    return make_line((f"▲ {message}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
+    marked_message = (f"▲ {message}", "yellow") if canary.accepted else (f"✖ {message}", "red")
+    return make_line(marked_message, '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
 
 
 def _list_problems(repo: BackupListing) -> Iterable[str]:

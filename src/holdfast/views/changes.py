@@ -12,8 +12,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.new_defaults import NewDefault
 from holdfast.model.parts import Effect
-from holdfast.model.task import Task
-from holdfast.runner.operation import MatchRelease, Patch, Restart
+from holdfast.runner.operation import OperationStep
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.page import BLANK, Line, as_page, columns, make_line
 from holdfast.views.symbols import ACTION_STYLES, EFFECT_STYLES
@@ -70,7 +69,7 @@ def plan_lines(plan: Plan, diffs: bool | None, verbose: bool = False) -> Iterato
 
 
 @as_page
-def step_lines(*steps: Task | Plan | Restart | MatchRelease | Patch) -> Iterator[Line]:
+def step_lines(*steps: OperationStep) -> Iterator[Line]:
     """Render the steps of an operation, each with its action, its reason and the interruption it causes."""
     for step in steps:
         if isinstance(step, Plan):

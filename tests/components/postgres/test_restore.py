@@ -3,7 +3,10 @@
 import json
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta, timezone
+import os
+from functools import partial
 from pathlib import Path
+from holdfast.components.postgres.service import lineage
 from typing import Any
 
 import pytest
@@ -119,9 +122,28 @@ def test_after_a_site_switch_a_time_is_refused_without_heartbeats(
 ) -> None:
     records.write(tmp_path / "term.json", Term(term, "north"))
     monkeypatch.setattr(recovery_target, "TERM_FILE", str(tmp_path / "term.json"))
-    assert note_of("latest", []).target_args == ("latest",)
+    assert (note_of("latest", []).target_args == ("latest",)) == (term == 1)
     with pytest.raises(HostError, match="--latest first") if term > 1 else nullcontext():
         note_of("2026-12-18T11:00:00+00:00", [])
+
+
+def test_without_heartbeats_the_latest_data_must_be_from_after_the_takeover(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    term, marker = tmp_path / "term.json", tmp_path / "accept-older"
+    records.write(term, Term(3, "north"))
+    marker.touch()
+    os.utime(term, (100, 100))
+    os.utime(marker, (50, 50))
+    monkeypatch.setattr(recovery_target, "TERM_FILE", str(term))
+    monkeypatch.setattr(lineage, "ACCEPT_OLDER_MARKER", marker)
+    check = partial(lineage.check_lineage, note_of("latest", []).target_args[-1])
+    check(lambda _: '[[1, "a", 10.0], [2, "z", 99.0], [3, "a", 101.0]]')
+    abandoned = '[[1, "a", 20.0], [4, "b", 60.0]]'
+    with pytest.raises(HostError, match=f"abandoned timeline.*touch {marker}"):
+        check(lambda _: abandoned)
+    marker.touch()
+    check(lambda _: abandoned)
 
 
 PAST = [

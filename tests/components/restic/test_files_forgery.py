@@ -10,6 +10,7 @@ import pytest
 
 from holdfast.components.restic.inventory import read_inventory
 from holdfast.components.restic.service import backups, receipts, repository, restoring, retention, settings, streams
+from holdfast.components.restic.service.inventory import list_backups
 from holdfast.components.restic.service.repository import SHORT_LOCK_WAIT, list_snapshots, restic
 from holdfast.host import records
 from holdfast.host.errors import HostError
@@ -73,7 +74,7 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
     with monkeypatch.context() as patch:
         patch.setattr(backups, "no_symlinks_wrapper", lambda _: ("setpriv", "--bounding-set=-all"))
         assert "uploads/old: permission denied" in backups.back_up("app", [place], lock_wait=SHORT_LOCK_WAIT)["b"]
-    (listed,) = read_inventory(Output(0, records.to_json(backups.list_backups())))
+    (listed,) = read_inventory(Output(0, records.to_json(list_backups())))
     assert receipts.INCOMPLETE in listed.newest_backup_problem
     retention.expire(place)
     assert files_of_new_server(uploads) == {"old": "1", "edited": "after", "new": "2"}
@@ -107,7 +108,7 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
     place: settings.Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = replace(place, holds_databases=True)
-    monkeypatch.setattr(repository, "DATABASE_KEY", str(repository.KEY))
+    monkeypatch.setattr(repository, "NAMED_KEY", str(repository.KEY))
     records.write(settings.SETTINGS, replace(settings.read_settings(), database_repositories=(store,)))
     for _ in range(3):
         streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))
@@ -121,7 +122,7 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
 def test_a_stream_stays_in_its_layers_repository_and_its_command_sees_no_credentials(
     place: settings.Repository, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(repository, "DATABASE_KEY", f"{tmp_path}/{{}}.key")
+    monkeypatch.setattr(repository, "NAMED_KEY", f"{tmp_path}/{{}}.key")
     for name in ("databases", "databases-blog", "storage"):
         (tmp_path / f"{name}.key").write_text(f"key of {name}")
     first = replace(place, location=f"{tmp_path}/first", holds_databases=True)

@@ -76,7 +76,7 @@ def sftp_storage(
     (beside / "storage.hosts").write_text(f"[{address}]:{port} {own.export_public_key().decode()}")
     options = f'server: "{address}:{port}", user: {USER}, path: /backups'
     try:
-        yield f"{{sftp: {{{options}, key: storage.key, known_hosts: storage.hosts}}}}"
+        yield f"{{sftp: {{{options}, key: storage.key, known_hosts: storage.hosts, deletable: true}}}}"
     finally:
         asyncio.run_coroutine_threadsafe(close(), loop).result(10)
         loop.call_soon_threadsafe(loop.stop)
@@ -111,7 +111,7 @@ def s3_storage(address: str, folder: Path, beside: Path) -> Iterator[str]:
     with (folder / "log").open("w") as log, subprocess.Popen([weed, *server, *ports, *tls], stderr=log) as process:
         try:
             make_bucket(f"http://{address}:{FILER}/buckets/backups/")
-            yield f"{{s3: {{{options}, ca: store.crt}}}}"
+            yield f"{{s3: {{{options}, ca: store.crt, deletable: true}}}}"
         finally:
             process.terminate()
 

@@ -20,7 +20,7 @@ from holdfast.components.app.spec import (
 from holdfast.components.app.volumes import settings_path
 from holdfast.model.component import Context
 from holdfast.model.fields import duration_seconds
-from holdfast.model.parts import Directory, File, Once, Package, Part
+from holdfast.model.parts import Directory, File, Once, Package, Part, Step
 from holdfast.model.probes import Output
 from holdfast.model.programs import launcher_file
 from holdfast.model.restore import PreparedReleasesQuery
@@ -67,6 +67,8 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
         "file": _record_file(context),
         "longest_lock_s": duration_seconds(options.longest_lock),
     }
+    if migrations and not migrations.watches_locks:
+        settings["watches_locks"] = False
     if migrations:
         yield Package(migrations.client_package)
         yield launcher_file(program_path(layer, "migrations"), migrations.subcommand)
@@ -74,6 +76,9 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=environment_variables(context))
     yield File(environment_path, content, mode=0o600, sensitive=True)
+    if migrations and migrations.replaces_file:
+        is_adopted = ("test", "!", "-e", _record_file(context))
+        yield Step("record of releases in the database", (program, settings_file, "adopt"), is_adopted)
     release_name = digest[:12] if options.package else folder.rpartition("/")[2]
     yield Once(
         f"before release {release_name}",

@@ -18,7 +18,7 @@ from holdfast.components.galera.inspection import inspections
 from holdfast.components.galera.migrations import migration_stall
 from holdfast.components.galera.names import own_names
 from holdfast.components.galera.probes import explain_irreplaceable, find_split_brains, probes, watches
-from holdfast.components.galera.recovery import restore, search, survive
+from holdfast.components.galera.recovery import has_database, restore, search, survive
 from holdfast.components.galera.sites import forget_sites
 from holdfast.components.galera.spec import GaleraOptions, check, check_sites, outage, weaknesses
 from holdfast.components.galera.symptoms import SYMPTOMS
@@ -68,7 +68,7 @@ component = Component(
         restore_part=restore_part,
         dump=dump,
     ),
-    recovery=Recovery(search=search, restore=restore),
+    recovery=Recovery(search=search, restore=restore, has_database=has_database),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
     diagnostics=Diagnostics(
         symptoms=SYMPTOMS, inspections=inspections, activity=activity, migration_stall=migration_stall

@@ -12,8 +12,6 @@ LIMITATIONS = {
     Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
     Feature.EXACT_RESTORE: "MariaDB's restore target has a precision of one second. Transactions that began in that "
     "second are not restored.",
-    Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications stay on their current release, and "
-    "migrations are not run again.",
     Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
     Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a full dump, and needs a new one after a "
     "restore or the loss of a site. For a large database that takes hours, during which the standby "

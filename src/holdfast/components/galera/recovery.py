@@ -116,6 +116,7 @@ def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
         interruption="",
         pending=pending,
         timeout_s=DATA_TIMEOUT_S,
+        only_prepares=True,
     )
 
 
@@ -180,6 +181,12 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
+
+
+def has_database(context: Context, name: str) -> tuple[str, ...]:
+    """Return the command that succeeds if an application's database has tables. A restore then refuses it."""
+    client = own_names(context).client_argv("mariadb", "--batch", f"--database={name}", "--execute=SHOW TABLES")
+    return ("sh", "-c", '"$@" | grep -q .', "-", *client)
 
 
 def survive(context: Context) -> Survival:

@@ -1,6 +1,6 @@
 """A sharded cache without replication: each server holds a share of the keys, and clients connect to all servers."""
 
-from holdfast.components.memcached.build import build, declare
+from holdfast.components.memcached.build import build, declare, empty_cache
 from holdfast.components.memcached.faults import faults
 from holdfast.components.memcached.probes import probes
 from holdfast.components.memcached.spec import MemcachedOptions, check, weaknesses
@@ -17,6 +17,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    empty_cache=empty_cache,
     rules=Rules(check=check, weaknesses=weaknesses),
     drills=Drills(faults=faults),
 )

@@ -16,6 +16,11 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     return Declaration((Offer(CacheShardTerms(), PORT, unauthenticated=True),))
 
 
+def empty_cache(_context: Context) -> tuple[str, ...]:
+    """Return the command that empties one server, which keeps its entries only in memory."""
+    return ("systemctl", "try-restart", UNIT)
+
+
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server. memcached reads its settings only at start, so a change needs a restart."""
     options = MemcachedOptions.of(context.layer)

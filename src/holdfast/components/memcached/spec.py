@@ -5,6 +5,7 @@ from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
+from holdfast.model.caches import CacheOptions
 from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.spec import ApplicationOptions, Layer, Problem, ShardedOptions, Spec
@@ -17,7 +18,7 @@ Memory = Annotated[
 ]
 
 
-class MemcachedOptions(ShardedOptions):
+class MemcachedOptions(CacheOptions, ShardedOptions):
     """Options of the cache layer served by memcached."""
 
     maxmemory: Memory = Field(

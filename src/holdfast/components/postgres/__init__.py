@@ -8,7 +8,7 @@ from holdfast.components.postgres.guarantees import guarantees
 from holdfast.components.postgres.inspection import inspections
 from holdfast.components.postgres.names import own_names
 from holdfast.components.postgres.operations import (
-    reason_to_restart_leader_first,
+    has_database, reason_to_restart_leader_first,
     rebuild,
     restore,
     search,
@@ -60,7 +60,7 @@ component = Component(
         violations=violations,
         irreplaceable_reason=reason_not_to_replace,
     ),
-    recovery=Recovery(search=search, restore=restore),
+    recovery=Recovery(search=search, restore=restore, has_database=has_database),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS, inspections=inspections, activity=activity),
 )

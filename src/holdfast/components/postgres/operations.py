@@ -227,6 +227,12 @@ def _undo_task(context: Context, record: Mapping[str, Any]) -> Task:
     )
 
 
+def has_database(context: Context, name: str) -> tuple[str, ...]:
+    """Return the command that succeeds if a database exists. A restore then puts the old one beside it."""
+    names = own_names(context)
+    return (*AS_POSTGRES, f"{names.bin_dir}/psql", "-X", f"--port={names.port}", f"--dbname={name}", "--command=")
+
+
 def survive(context: Context) -> Survival:
     """Return the commands that let the last remaining member continue alone. See `service/survivor.py`."""
     program = own_names(context).program("survivor")

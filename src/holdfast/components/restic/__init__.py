@@ -4,10 +4,10 @@ from holdfast.components.restic.build import FOLDER, build, data_folders, declar
 from holdfast.components.restic.faults import faults
 from holdfast.components.restic.inventory import inventory
 from holdfast.components.restic.probes import probes
-from holdfast.components.restic.spec import place
+from holdfast.components.restic.spec import new_defaults, place
 from holdfast.components.restic.state import state_copies
 from holdfast.components.restic.tasks import back_up, restore_files
-from holdfast.model.contract import BackupTasks, Component, Drills, Membership
+from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
 
 component = Component(
     name="restic",
@@ -18,6 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    rules=Rules(new_defaults=new_defaults),
     membership=Membership(data_folders=data_folders, history=history),
     backups=BackupTasks(
         inventory=inventory,

@@ -5,13 +5,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from holdfast.components.restic.spec import (
+    accessible_applications,
     accessible_databases,
     databases_with_own_backups,
     has_repository,
     has_untrusted_writers,
     layers_with_files,
+    maintained_for,
     maintained_repositories,
-    signed_layers,
     state_storages,
 )
 from holdfast.components.restic.state import STATE_REPOSITORY
@@ -48,7 +49,8 @@ STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 class Endpoint:
     """Where a repository host accepts one kind of backup: of files, or of one database layer.
 
-    Each endpoint has its own CA and key, so a host can reach only the kinds of backup that it makes.
+    Each endpoint has its own CA and key, so a host can reach only the kinds of backup that it makes. The folder of
+    `FILES` also contains one repository for each application, with a key of its own.
 
     - ``name``: the repository's folder in an off-site storage.
     - ``folder``: the repository's path on a host.
@@ -121,6 +123,9 @@ def build(context: Context) -> tuple[Part, ...]:
     _, *database_endpoints = host_endpoints
     is_repository_host = has_repository(context.spec, context.layer, host)
     served_endpoints = host_endpoints if is_repository_host else ()
+    applications = accessible_applications(context.spec, context.layer, host)
+    key_names = (*(endpoint.name for endpoint in database_endpoints), *map(_repository_name, applications))
+    layers = (*(endpoint.layer for endpoint in database_endpoints if endpoint.layer), *applications)
     return (
         Package("restic"),
         Package("python3"),
@@ -128,29 +133,33 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value_mark(FILES_KEY_NAME), mode=0o600, sensitive=True),
-        *(part for endpoint in database_endpoints for part in _database_key_parts(endpoint)),
-        *_signing_key_parts(context),
+        *(part for name in key_names for part in _key_parts(name)),
+        *_signing_key_parts(applications),
         *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, is_repository_host)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
         _settings_file(context, database_endpoints),
         launcher_file(PROGRAM, "restic"),
         *((Package("restic-rest-server"), Package("socat")) if is_repository_host else ()),
         *(part for endpoint in served_endpoints for part in _server_parts(endpoint, context.host.address)),
-        *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT, endpoints=host_endpoints),
+        *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT, layers=layers),
         *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
 
 
-def _database_key_parts(endpoint: Endpoint) -> Iterable[Part]:
-    secret = f"backup/{endpoint.name}"
+def _repository_name(application: str) -> str:
+    return f"{FILES.name}-{application}"
+
+
+def _key_parts(name: str) -> Iterable[Part]:
+    secret = f"backup/{name}"
     yield Secret(secret, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
-    yield File(f"{FOLDER}/{endpoint.name}.key", value_mark(secret), mode=0o600, sensitive=True)
+    yield File(f"{FOLDER}/{name}.key", value_mark(secret), mode=0o600, sensitive=True)
 
 
-def _signing_key_parts(context: Context) -> Iterable[Part]:
+def _signing_key_parts(applications: Iterable[str]) -> Iterable[Part]:
     yield Directory(f"{FOLDER}/signing", mode=0o700)
-    for name in signed_layers(context.spec, context.layer, context.host.name):
+    for name in applications:
         secret = f"backup/signing/{name}"
         reason = "existing backups are signed with it. The key is useless without access to the backups"
         yield Secret(secret, length=48, no_rotation_reason=reason)
@@ -187,6 +196,12 @@ def _settings_file(context: Context, database_endpoints: Iterable[Endpoint]) -> 
         "days": retention_days(BackupOptions.of(context.layer).keep),
         "places": list(_repository_settings(context, FILES)),
         "stores": [store for endpoint in database_endpoints for store in _repository_settings(context, endpoint)],
+        "application_repositories": [
+            repository
+            for name in accessible_applications(context.spec, context.layer, context.host.name)
+            for repository in _repository_settings(context, FILES, name)
+        ],
+        "key_per_application": BackupOptions.of(context.layer).key_per_application,
         "applications": {
             kept_files.application: {
                 "folders": kept_files.folders,
@@ -211,28 +226,37 @@ def _settings_file(context: Context, database_endpoints: Iterable[Endpoint]) -> 
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 
 
-def _repository_settings(context: Context, endpoint: Endpoint) -> Iterable[dict[str, object]]:
-    """Yield a `Repository` of `service/settings.py`, as JSON data, for each repository of one kind of backup."""
-    maintained_here = maintained_repositories(context)
+def _repository_settings(context: Context, endpoint: Endpoint, application: str = "") -> Iterable[dict[str, object]]:
+    """Yield a `Repository` of `service/settings.py`, as JSON data, for each repository of one kind of backup.
+
+    With ``application``, these are the repositories of that application's files.
+    """
+    name, subfolder, maintained_here = endpoint.name, "", maintained_repositories(context)
+    if application:
+        name = _repository_name(application)
+        subfolder = f"/{name}"
+        maintained_here = maintained_for(context.spec, context.layer, context.host.name, application)
     for repository in repositories(context.spec, context.layer):
         is_local, is_maintained = repository.host == context.host.name, repository in maintained_here
         settings: dict[str, object] = {"place": repository.location, "kept": is_maintained, "here": is_local}
         if repository.offsite:
             folder, path_prefix = offsite_folder_of(context.spec), f"{FOLDER}/{repository.number}."
-            settings.update(storage_settings(repository.offsite, f"{folder}/{endpoint.name}", path_prefix))
-            if is_maintained and endpoint is FILES:
+            settings.update(storage_settings(repository.offsite, f"{folder}/{name}", path_prefix))
+            if is_maintained and name == FILES.name:
                 state_settings = storage_settings(repository.offsite, f"{folder}/{STATE_REPOSITORY}", path_prefix)
                 settings["state"] = state_settings["repository"]
         elif is_local:
-            settings["repository"] = endpoint.folder
+            settings["repository"] = endpoint.folder + subfolder
         else:
             settings["address"] = (repository.host, endpoint.port)
-            settings["repository"] = f"rest:https://{repository.host}:{endpoint.port}/"
+            settings["repository"] = f"rest:https://{repository.host}:{endpoint.port}{subfolder}/"
             settings["certificates"] = (f"{FOLDER}/{endpoint.prefix}ca.crt", f"{FOLDER}/{endpoint.prefix}host.pem")
         if endpoint is not FILES:
             settings["is_store"] = True
         if endpoint.layer:
             settings["layer"] = endpoint.layer
+        if application:
+            settings["application"] = application
         yield settings
 
 
@@ -259,10 +283,9 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
     yield Unit(socket)
 
 
-def _timer_parts(timer: str, *services: str, endpoints: Iterable[Endpoint] = ()) -> Iterable[Part]:
+def _timer_parts(timer: str, *services: str, layers: tuple[str, ...] = ()) -> Iterable[Part]:
     for unit in services:
         yield File(f"{UNIT_FOLDER}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK_UNIT))
-    layers = [endpoint.layer for endpoint in endpoints if endpoint.layer]
     yield from running_unit(timer, render(__package__, f"{timer}.j2", layers=layers))
 
 
@@ -276,6 +299,9 @@ def history(context: Context) -> History:
     """Return the files to copy when repositories move to another host, including the spare copies of their keys."""
     root, hash_pattern = "/var/lib/restic", "?" * 64
     folder_names = [folder.removeprefix(f"{root}/") for folder in data_folders(context)]
+    if folder_names:
+        # The pattern also covers applications that have been removed, whose backups stay.
+        folder_names.append(f"{FILES.folder.removeprefix(f'{root}/')}/{_repository_name('*')}")
     structure_patterns = (f"{name}/{part}" for name in folder_names for part in ("*", "keys/*"))
     content_patterns = tuple(
         f"{name}/{part}/{hash_pattern}" for name in folder_names for part in ("data/*", "index", "snapshots")

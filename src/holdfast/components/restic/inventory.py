@@ -43,7 +43,7 @@ def read_inventory(output: Output) -> tuple[BackupListing, ...]:
 
 
 def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing, ...]:
-    """Parse the listing of one repository into one entry per application and host.
+    """Parse the listing of one application in one repository into one entry per host.
 
     The key "place" holds the repository's name, and "proven" the time of its last successful verification.
     """

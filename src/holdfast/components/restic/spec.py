@@ -1,8 +1,9 @@
 """Which hosts have data to back up, and which hosts store and maintain the backups."""
 
 from holdfast.model.component import Context
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.storage import Repository, repositories, repositories_served_by
+from holdfast.model.storage import BackupOptions, Repository, repositories, repositories_served_by
 
 
 def layers_with_files(spec: Spec, host: str = "") -> tuple[str, ...]:
@@ -33,6 +34,15 @@ def maintained_repositories(context: Context) -> tuple[Repository, ...]:
     return repositories_served_by(context.spec, context.layer, context.host.name, storage_maintainers(context.spec))
 
 
+def maintained_for(spec: Spec, layer: Layer, host: str, application: str) -> tuple[Repository, ...]:
+    """Return the locations in which a host maintains the repository of one application's files.
+
+    If no host stores a repository, one of the application's own hosts does this, because it needs the key.
+    """
+    own_hosts = (name for name in spec.layers[application].hosts if application in layers_with_files(spec, name))
+    return repositories_served_by(spec, layer, host, own_hosts)
+
+
 def storage_maintainers(spec: Spec) -> tuple[str, ...]:
     """Return the hosts that may maintain an off-site storage.
 
@@ -50,10 +60,11 @@ def accessible_databases(spec: Spec, layer: Layer, host: str) -> tuple[Layer, ..
     return databases_with_own_backups(spec) if is_maintainer else databases_with_own_backups(spec, host)
 
 
-def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
-    """Return the layers for which ``host`` has the key that signs their file backups.
+def accessible_applications(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
+    """Return the layers for which ``host`` has the keys that encrypt and sign their file backups.
 
-    A host that stores a repository has the keys of all layers. Other hosts have keys only for their own layers.
+    A host that stores a repository needs the keys of all layers to prune and verify it.
+    Other hosts have keys only for their own layers.
     """
     return layers_with_files(spec) if has_repository(spec, layer, host) else layers_with_files(spec, host)
 
@@ -66,7 +77,17 @@ def has_repository(spec: Spec, layer: Layer, host: str) -> bool:
 def has_untrusted_writers(spec: Spec, layer: Layer, owner: str) -> bool:
     """Return whether some host can write to the repositories, but lacks the signing key of the layer ``owner``."""
     other_hosts = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
-    return any(owner not in signed_layers(spec, layer, host) for host in other_hosts)
+    return any(owner not in accessible_applications(spec, layer, host) for host in other_hosts)
+
+
+def new_defaults(spec: Spec, layer: Layer) -> tuple[NewDefault, ...]:
+    """Announce the repositories of single applications to a cluster that has files to back up."""
+    if not layers_with_files(spec) or "key_per_application" in layer.options.model_fields_set:
+        return ()
+    keep = BackupOptions.of(layer).keep
+    effect = f"the next backup copies all files again; they take twice the space until the old ones expire ({keep})"
+    old_line = f"layers.{layer.name}.key_per_application: false"
+    return (NewDefault("each application's files are backed up with a key of its own", effect, old_line),)
 
 
 def state_storages(context: Context) -> tuple[str, ...]:

@@ -1,6 +1,6 @@
 """The cache: one primary, its replicas, and sentinels that elect the primary."""
 
-from holdfast.components.valkey.build import build, data_folders, declare, place, switchover
+from holdfast.components.valkey.build import build, data_folders, declare, empty_cache, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.inspection import inspections
 from holdfast.components.valkey.probes import irreplaceable_reason, probes, violations, watches
@@ -20,6 +20,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    empty_cache=empty_cache,
     membership=Membership(data_folders=data_folders, replicated=True),
     rules=Rules(check=check, weaknesses=weaknesses, new_defaults=new_defaults, outage=outage),
     leading=Leading(

@@ -85,6 +85,11 @@ def _flush_parts(names: CacheNames) -> tuple[Part, ...]:
     )
 
 
+def empty_cache(context: Context) -> tuple[str, ...]:
+    """Return the command that empties the whole cache; () on a host that only runs a sentinel."""
+    return names_of(context.layer).program("flush") if context.host.name in context.layer.hosts else ()
+
+
 def switchover(context: Context, to_host: str) -> Task:
     """Return the task that promotes the replica on ``to_host``, or any replica, without losing a write."""
     target = (context.spec.host(to_host).address,) if to_host else ()

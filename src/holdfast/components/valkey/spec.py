@@ -6,12 +6,13 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field, PlainValidator
 
 from holdfast.components.valkey.names import names_of
+from holdfast.model.caches import CacheOptions
 from holdfast.model.component import Context
 from holdfast.model.fields import FieldError, size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.new_defaults import NewDefault
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import ApplicationOptions, Layer, Options, Problem, Spec
+from holdfast.model.spec import ApplicationOptions, Layer, Problem, Spec
 
 SENTINEL_COUNT = 3
 # The measured time from the primary's failure until another server accepts writes (2.0 to 2.2 s), rounded up.
@@ -41,7 +42,7 @@ Memory = Annotated[
 ]
 
 
-class ValkeyOptions(Options):
+class ValkeyOptions(CacheOptions):
     """Options of the cache layer served by Valkey."""
 
     maxmemory: Memory = Field(
@@ -55,6 +56,11 @@ class ValkeyOptions(Options):
         "`allkeys-lru`: those without an expiry too, and so also queued jobs. `noeviction`: nothing. A cache that "
         "has nothing left to evict refuses new data.",
     )
+
+    @property
+    def is_disposable(self) -> bool:
+        """Whether a full cache evicts entries."""
+        return self.eviction != "noeviction"
 
     def memory_bytes(self, _host: str) -> int:
         """Return the size of the cache."""

@@ -4,6 +4,7 @@ before-release SETTINGS known RELEASE                  exit with 0 if the comman
 before-release SETTINGS run RELEASE FOLDER COMMAND     run the command in FOLDER, and record the release
 before-release SETTINGS mark RELEASE                   record that another host has run the command
 before-release SETTINGS list                           print, as JSON, when the command ran for each release
+before-release SETTINGS adopt                          move the history from this host's file into the database
 
 The history of releases is part of the application's data: a table in the database, or a file in a data folder.
 Restoring a backup therefore restores the history too. The command then runs again if the release is missing from it.
@@ -43,6 +44,7 @@ class BeforeReleaseSettings:
     - ``database_program``: the program that records releases in the database, or "" if there is none.
     - ``history_file``: the file that records releases if there is no such program.
     - ``longest_lock_s``: how long a migration may block other sessions.
+    - ``watches_locks``: whether ``database_program`` can enforce that.
     """
 
     application: str
@@ -52,6 +54,7 @@ class BeforeReleaseSettings:
     database_program: str
     history_file: str
     longest_lock_s: int
+    watches_locks: bool = True
 
 
 def main(path: str, verb: str, *arguments: str) -> None:
@@ -67,6 +70,8 @@ def main(path: str, verb: str, *arguments: str) -> None:
             history.add(arguments[0])
         elif verb == "list":
             print(json.dumps(history.read()))
+        elif verb == "adopt" and isinstance(history, DatabaseHistory):
+            history.adopt(FileHistory(Path(settings.history_file)))
         else:
             sys.exit(__doc__)
     except HostError as error:
@@ -136,6 +141,15 @@ class DatabaseHistory:
         """Record that the command ran for a release now. Raises HostError."""
         self._query("note", self.name, release)
 
+    def adopt(self, file_history: FileHistory) -> None:
+        """Take over the releases in a file, with their times, and delete the file. Raises HostError."""
+        # Another host's file may have been adopted already. The live release goes first, in case of an interruption.
+        if not self.read():
+            for release, recorded_at in reversed(file_history.read().items()):
+                self._query("note", self.name, release, str(recorded_at))
+        with as_owner(file_history.path.parent):
+            file_history.path.unlink(missing_ok=True)
+
     def now(self) -> str:
         """Return the time of the database's clock."""
         return self._query("now").strip()
@@ -184,7 +198,7 @@ def run_once(
     argv = [settings.runner, folder, "sh", "-ec", command]
     # No timeout is needed here: the systemd unit that runs this program has one.
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
-    if isinstance(history, FileHistory):
+    if isinstance(history, FileHistory) or not settings.watches_locks:
         return migrate().exit_code, NO_LOCK_CONFLICT
     # The watcher is given the current time, because anything that starts in the database from now on may belong to
     # the command. The time comes from the database's own clock.

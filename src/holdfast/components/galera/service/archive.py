@@ -16,9 +16,10 @@ import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import replace
 
-from holdfast.host import commands, locks, records
+from holdfast.host import commands, files, locks, records
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
@@ -26,11 +27,13 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_bac
 
 from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
 from .catalog import CatalogEntry, LocalBinlog, find_archive_position, find_gaps, has_gap_after, restorable_until
-from .facts import DATA, HINTS, NAMES, SOCKET, USER, GaleraFacts, read_facts_as_root
+from .facts import DAMAGE_FILE, DATA, HINTS, NAMES, SOCKET, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
 from .roles import WRITER, choose_archiver, has_current_binlog
+from .session import Session
 from .state import MemberState
 from .store import query_tool, read_catalog, upload
+from .zeroed_pages import find_zeroed_page
 
 # A repository's recorded state is trusted for this long. After that, another member may have uploaded binlog to it.
 STALE_AFTER_S = 600.0
@@ -247,6 +250,10 @@ def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
     # Refuse corrupt data: mariadb-backup silently copies a zeroed page, and such backups would displace clean ones.
     if damage := fetch_state(facts, facts.host).damage:
         raise HostError(f"the data is corrupt: {damage}")
+    with closing(Session()) as session:
+        if damage := find_zeroed_page(DATA, session):
+            files.replace(DAMAGE_FILE, f"{damage}\n")
+            raise HostError(f"the data is corrupt: {damage}")
     tags = (f"history={history}", f"after={read_last_transaction()}")
     upload(facts, repository, "full", "all.mbstream", tags, "bash", "-c", BACKUP_SCRIPT)
 

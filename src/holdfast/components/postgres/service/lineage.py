@@ -9,6 +9,7 @@ restored data, and shows which host wrote each timeline.
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
+from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.errors import HostError
@@ -22,6 +23,8 @@ HEARTBEATS_SQL = (
 # The name of a file in the data directory. It holds the heartbeats as they were when the current timeline began. A
 # restore reads it if the server is down and the heartbeat table cannot be queried.
 SAVED_HEARTBEATS = "holdfast_heartbeats.json"
+# By touching this file, an operator accepts data from before this site took over. It counts until the next switch.
+ACCEPT_OLDER_MARKER = Path("/var/lib/postgresql/accept-older")
 
 
 @stored_keys(last_heartbeat="ended")
@@ -31,10 +34,13 @@ class Lineage:
 
     - ``last_heartbeat``: the final heartbeat of the last timeline that ended before the recovery target.
     - ``successor``: the number of the next timeline, and the host that wrote it.
+    - ``took_over_at``: set instead of those if no heartbeats are left. It is the Unix time at which this site last
+      took over. Every abandoned timeline has ended before then, so the data must have a later heartbeat.
     """
 
-    last_heartbeat: Heartbeat
-    successor: tuple[int, str]
+    last_heartbeat: Heartbeat = (0, "", 0.0)
+    successor: tuple[int, str] = (0, "")
+    took_over_at: float = 0
 
 
 def parse_heartbeats(text: str) -> list[Heartbeat]:
@@ -65,6 +71,9 @@ def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     if not lineage_json:
         return
     lineage, heartbeats = records.parse(Lineage, lineage_json), parse_heartbeats(query(HEARTBEATS_SQL))
+    if lineage.took_over_at:
+        refuse_older_data(heartbeats, lineage.took_over_at)
+        return
     last_timeline = lineage.last_heartbeat[0]
     later_timelines = ((timeline, host) for timeline, host, _ in heartbeats if timeline > last_timeline)
     successor = next(later_timelines, lineage.successor)
@@ -72,4 +81,15 @@ def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
         raise HostError(
             f"these backups restore an abandoned timeline, not the data that host {lineage.successor[1]} had at the "
             "target time: use the other site's backups (see --from), or a time after this site's next full backup"
+        )
+
+
+def refuse_older_data(heartbeats: Iterable[Heartbeat], took_over_at: float) -> None:
+    """Raise HostError if restored data ends before this site took over, unless an operator has accepted that."""
+    is_accepted = ACCEPT_OLDER_MARKER.exists() and ACCEPT_OLDER_MARKER.stat().st_mtime >= took_over_at
+    if not is_accepted and all(written_at < took_over_at for _, _, written_at in heartbeats):
+        raise HostError(
+            "these backups end before this site last took over, so they may restore an abandoned timeline, without "
+            "the other site's writes. Put the other site in charge. If it is lost for good, and you accept the older "
+            f"data, run this on this host and restore again: touch {ACCEPT_OLDER_MARKER}"
         )

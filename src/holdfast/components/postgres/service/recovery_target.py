@@ -31,7 +31,7 @@ from holdfast.model.site_state import TERM_FILE, Term
 from .dcs import Dcs
 from .dropped_tables import find_last_drop
 from .facts import MemberFacts, read_facts
-from .lineage import HEARTBEATS_SQL, SAVED_HEARTBEATS, Heartbeat, lineage_options, parse_heartbeats
+from .lineage import HEARTBEATS_SQL, SAVED_HEARTBEATS, Heartbeat, Lineage, lineage_options, parse_heartbeats
 from .recovery import read_fork_line
 from .restore_note import RestoreRecord
 from .sessions import SUPERUSER, psql, run, session_env
@@ -108,13 +108,17 @@ def plan_restore(
     live_heartbeats = query_heartbeats(facts) if hosts else []
     known_heartbeats = live_heartbeats or read_saved_heartbeats(facts)
     lineage_options_at = partial(lineage_options, known_heartbeats)
-    if target == "latest":
-        return replace(record, target_args=("latest", *lineage_options_at(math.inf)))
     if not known_heartbeats and have_sites_switched():
+        if target == "latest":
+            # The file is written only when the term changes.
+            since_takeover = Lineage(took_over_at=Path(TERM_FILE).stat().st_mtime)
+            return replace(record, target_args=("latest", "--lineage", records.to_json(since_takeover)))
         raise HostError(
             "this site's data is gone, so Holdfast cannot tell which backups belong to a timeline that a site switch "
             "has abandoned. Put the other site in charge; if that site is lost, run holdfast restore --latest first"
         )
+    if target == "latest":
+        return replace(record, target_args=("latest", *lineage_options_at(math.inf)))
     if target == "before-drop":
         # The names of dropped tables are read from dead rows in the catalogue's files, so those rows must be on disk.
         try_sql(facts, "postgres", "CHECKPOINT")

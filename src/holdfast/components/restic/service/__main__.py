@@ -33,8 +33,9 @@ from pathlib import Path
 from holdfast.host import locks, records
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .backups import list_backups, start_upkeep, stop_upkeep, verify_if_due
+from .backups import start_upkeep, stop_upkeep, verify_if_due
 from .cluster_state import upload_state
+from .inventory import list_backups
 from .progress import application_lock, host_lock
 from .repair import repair
 from .restoring import restore, restore_initial_files

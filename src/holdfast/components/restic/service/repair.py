@@ -30,10 +30,10 @@ SHA256_NAME = re.compile("[0-9a-f]{64}")
 
 
 def repair(folder: str = "") -> None:
-    """Quarantine damaged files and remove stale locks in all local repositories, or only the one in ``folder``."""
-    for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
+    """Quarantine damaged files and remove stale locks in all local repositories, or only in those in ``folder``."""
+    for repository in read_settings().all_repositories:
         root = Path(repository.location)
-        if repository.is_local and folder in ("", repository.location) and root.is_dir() and any(root.iterdir()):
+        if repository.is_local and root.is_relative_to(folder or "/") and root.is_dir() and any(root.iterdir()):
             try:
                 repair_one(repository, root)
             except HostError as error:
@@ -51,7 +51,7 @@ def remove_unused_caches() -> None:
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises HostError."""
     # Each repository on this host has its own marker and its own spare keys.
-    suffix = f"-{repository.database_set}" if repository.holds_databases else ""
+    suffix = f"-{repository.key_name}" if repository.key_name else ""
     reindex_marker, spare = Path(f"{REINDEX_MARKER}{suffix}"), Path(f"{SPARE_KEYS}{suffix}")
     quarantine_entry = None
     for file in find_damaged_files(root):

@@ -26,7 +26,7 @@ from .room import refusal_reason
 from .settings import Repository
 
 ENGINE, CACHE = "restic", "/var/cache/restic"
-KEY, DATABASE_KEY = "/etc/restic/key", "/etc/restic/{}.key"
+KEY, NAMED_KEY = "/etc/restic/key", "/etc/restic/{}.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # How long to wait for another host to initialise a new repository.
 INIT_TIMEOUT_S = 60
@@ -129,7 +129,7 @@ def run(
     Raises HostError if the repository is unreachable, NoRepositoryError, or LockedError.
     """
     check_reachable(repository)
-    key_file = DATABASE_KEY.format(repository.database_set) if repository.holds_databases else KEY
+    key_file = NAMED_KEY.format(repository.key_name) if repository.key_name else KEY
     # A sealed repository needs no password, because its contents are encrypted already; see `cluster_state.py`.
     password_flag = "--insecure-no-password" if repository.is_sealed else f"--password-file={key_file}"
     tls = []

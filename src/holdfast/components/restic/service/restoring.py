@@ -78,7 +78,7 @@ def find_newest_backup(name: str, may_be_empty: bool) -> BackupChoice | None:
     Raises HostError if a repository does not answer, unless ``may_be_empty`` is set.
     """
     for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
-        listings = list_repositories(read_settings().file_repositories)
+        listings = list_repositories(read_settings().repositories_of(name))
         errors = [listing.error for listing in listings if listing.error]
         if not errors or may_be_empty:
             # A new server's clock may be behind, so backups dated in the future count too. Such a backup is preferred
@@ -123,23 +123,25 @@ def refuse_unverified(sources: Iterable[RestoreSource]) -> None:
 
 
 def add_newer_files(
-    name: str, sources: Iterable[RestoreSource], latest_time: float, only_missing: bool
+    name: str, sources: Iterable[RestoreSource], latest_time: float, only_missing: bool, site_folder: str = ""
 ) -> Iterator[str]:
     """Add files from an incomplete backup that is newer than the restored one, but not newer than ``latest_time``.
 
     Yields notes for the operator. Raises HostError.
     """
     for repository, restored_backup, application in sources:
+        candidates = repositories_in_folder(read_settings().repositories_of(name, repository.label), site_folder)
         incomplete = [
-            backup
-            for backup in list_snapshots(repository)
+            BackupChoice(candidate, backup)
+            for candidate in candidates
+            for backup in list_snapshots(candidate)
             if restored_backup.started_at < backup.started_at <= latest_time
             if backup.application == name and backup.host == restored_backup.host
             if backup.fault == INCOMPLETE and not backup.is_undo
         ]
-        if incomplete:
-            restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
-            backup_time = format_utc_second(incomplete[-1].started_at)
+        if newest := max(incomplete, key=choice_rank, default=None):
+            restore_folders(*newest, application, only_missing, delete=False)
+            backup_time = format_utc_second(newest.backup.started_at)
             yield f"newer files are from the backup of {backup_time}, which {INCOMPLETE}"
 
 
@@ -183,7 +185,7 @@ def split_by_source(
     local_folders = tuple(folder for folder in application.folders if folder not in application.shared_folders)
     if not local_folders:
         return
-    listings = list_repositories(read_settings().file_repositories)
+    listings = list_repositories(read_settings().repositories_of(name))
     if local_choice := find_best_backup(name, listings, latest_time, choice.backup.is_undo, only_this_host=True):
         yield (*local_choice, replace(application, folders=local_folders))
 
@@ -212,13 +214,13 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     saved_at, backup_time = time.time(), format_utc_second(backup.started_at)
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = read_progress().interrupted_restore == name
-    if undo_backup and not site_folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
+    if undo_backup and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
         finish_restore(name, f"nothing was restored: the files of {name} already match the backup of {backup_time}")
         return
-    # For another site's backup, a dry run shows whether the files already match: `restic diff` cannot compare
-    # snapshots of different repositories.
-    is_repeated = is_recent and (is_resumed or (site_folder and all(matches_backup(*source) for source in sources)))
+    # `restic diff` cannot compare snapshots of different repositories, such as another site's or the common one. A
+    # dry run then shows whether the files already match.
+    is_repeated = is_recent and (is_resumed or (not undo_backup and all(matches_backup(*each) for each in sources)))
     # In two cases, the target of `--undo` must not change. An interrupted undo must find the same backup when it is
     # run again. And after a repeated restore, `--undo` must not bring back half-restored files.
     keeps_undo = target == UNDO or is_repeated
@@ -226,7 +228,7 @@ def restore(name: str, target: str, only_missing: bool) -> None:
         undo_saved_at=undo_times if keeps_undo else undo_times | {name: saved_at}, interrupted_restore=name
     )
     notes = [note for source in sources for note in restore_folders(*source, only_missing)]
-    notes += add_newer_files(name, sources, latest_time, only_missing)
+    notes += add_newer_files(name, sources, latest_time, only_missing, site_folder)
     if is_resumed and not only_missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(
@@ -242,7 +244,7 @@ def restore(name: str, target: str, only_missing: bool) -> None:
 
 def resolve_target(name: str, target: str, latest_time: float, site_folder: str) -> BackupChoice:
     """Return the backup for ``target``. If that is a time, undo backups are candidates too. Raises HostError."""
-    listings = list_repositories(repositories_in_folder(read_settings().file_repositories, site_folder))
+    listings = list_repositories(repositories_in_folder(read_settings().repositories_of(name), site_folder))
     regular_backup = None if target == UNDO else find_best_backup(name, listings, latest_time)
     undo_backup = None if target == "latest" else find_best_backup(name, listings, latest_time, undo=True)
     if choices := [choice for choice in (regular_backup, undo_backup) if choice]:
@@ -261,7 +263,8 @@ def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> S
     failures = back_up(name, repositories, UNDO, lock_wait=SHORT_LOCK_WAIT)
     if len(failures) == len(repositories) and not only_missing:
         raise HostError(f"the current files cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
-    if repository.label in failures:
+    destinations = [read_settings().destination_of(name, common) for common in repositories]
+    if repository.label in failures or repository not in destinations:
         return None
     choice = find_best_backup(name, list_repositories([repository]), time.time(), undo=True, only_this_host=True)
     return choice.backup if choice else None

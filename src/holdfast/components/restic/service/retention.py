@@ -12,6 +12,7 @@ A snapshot expires only when newer ones supersede it. Two kinds of snapshot neve
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from holdfast.host.restore_tests import RestoreTest
@@ -20,7 +21,7 @@ from holdfast.model.backup_schedule import DAY_S, SKEW_S, is_due, retention_star
 from .backups import read_checks
 from .progress import read_progress, update_progress
 from .pruning import prune
-from .repository import RETENTION_LOCK_WAIT, Snapshot, list_snapshots, restic
+from .repository import RETENTION_LOCK_WAIT, Listing, Snapshot, list_snapshots, restic
 from .room import refusal_reason
 from .settings import Repository, read_settings
 from .streams import FULL
@@ -31,25 +32,27 @@ KEEP_ALL_S = 2 * DAY_S
 
 def expire(repository: Repository) -> None:
     """Remove expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
-    now = time.time()
-    all_snapshots = list_snapshots(repository)
-    prune_times = read_progress().pruned_at
+    now, prune_times = time.time(), read_progress().pruned_at
+    # An application's backups in its own repository and in the common one supersede each other.
+    name = repository.application
+    repositories = read_settings().repositories_of(name, repository.label) if name else (repository,)
+    listings = [
+        Listing(each, [snapshot for snapshot in list_snapshots(each) if name in ("", snapshot.application)])
+        for each in repositories
+    ]
+    all_snapshots = [snapshot for listing in listings for snapshot in listing.snapshots]
     # `retention_start` extends the retention by the long gaps between ``clean_times``, so that an outage expires no
     # backups. If the repository is out of space, skip that extension: new backups need the space of the old ones.
     clean_times = [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
     if refusal_reason(repository):
         clean_times = []
     keep_s = now - retention_start(clean_times, now, read_settings().retention_days * DAY_S)
-    expired_ids = find_expired(
-        all_snapshots, arrival_times(repository), now, keep_s, holds_databases=repository.holds_databases
-    )
-    # Attachments are extra snapshots with data about a backup, such as its test results. They expire with the backup.
-    expired_ids += [
-        attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
-    ]
-    # Remove no snapshot from a damaged repository, where an old backup may be the only intact one.
-    if expired_ids and not read_checks().get(repository.name, RestoreTest()).failure_reason:
-        restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *expired_ids)
+    arrived_at = arrival_times(repositories)
+    expired_ids = find_expired(all_snapshots, arrived_at, now, keep_s, holds_databases=repository.holds_databases)
+    # Remove no snapshot while a repository is damaged, because an old backup may be the only intact one.
+    if not any(read_checks().get(each.name, RestoreTest()).failure_reason for each in repositories):
+        for listing in listings:
+            forget(listing, expired_ids)
     if refusal_reason(repository):
         # The disk is nearly full. Delete only wholly unused packs, because repacking would need free space first.
         prune(repository, "--max-repack-size=0")
@@ -58,10 +61,17 @@ def expire(repository: Repository) -> None:
         update_progress(pruned_at=prune_times | {repository.name: now})
 
 
-def arrival_times(repository: Repository) -> dict[str, float]:
-    """Return the arrival time of every snapshot by its short id; empty unless the repository is on this host."""
-    paths = Path(repository.location, "snapshots").glob("*") if repository.is_local else ()
-    return {path.name[:8]: path.stat().st_mtime for path in paths}
+def forget(listing: Listing, expired_ids: Sequence[str]) -> None:
+    """Remove the expired snapshots of a repository, with their receipts and test results. Raises HostError."""
+    expired = (snapshot for snapshot in listing.snapshots if snapshot.id in expired_ids)
+    if ids := [each for snapshot in expired for each in (snapshot.id, *snapshot.attachments)]:
+        restic(listing.repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *ids)
+
+
+def arrival_times(repositories: Iterable[Repository]) -> dict[str, float]:
+    """Return the arrival time of every snapshot by its short id, for the repositories that are on this host."""
+    folders = (Path(repository.location, "snapshots") for repository in repositories if repository.is_local)
+    return {path.name[:8]: path.stat().st_mtime for folder in folders for path in folder.glob("*")}
 
 
 def find_expired(
@@ -128,7 +138,8 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
 
     A backup's age is measured from the newest backup of its series, which therefore never expires. The exception is a
     fallback backup, which a second host makes of shared folders while their usual host makes none. Its age is
-    measured from the newest backup of the same folders on any host.
+    measured from the newest backup of the same folders on any host. And a backup that was made before a restore
+    expires at the latest when the regular backups of its time do.
     """
     backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended_at)
     newest_by_series = {series_key(backup): backup.ended_at for backup in backups}
@@ -143,7 +154,8 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
     for backup in backups:
         age_s = newest_by_series[series_key(backup)] - backup.ended_at
         is_last_of_day = last_of_day[series_key(backup), backup.ended_at // DAY_S] == backup.id
-        if age_s > KEEP_ALL_S and (age_s > keep_s or not is_last_of_day):
+        regular_age_s = newest_by_series.get(series_key(replace(backup, is_undo=False)), 0) - backup.ended_at
+        if max(age_s, regular_age_s) > max(keep_s, KEEP_ALL_S) or (age_s > KEEP_ALL_S and not is_last_of_day):
             expired_ids.append(backup.id)
     return expired_ids
 

@@ -17,9 +17,10 @@ from holdfast.host.peers import run_in_background
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, HOUR_S, is_due
 
 from .backups import back_up_to, count_backed_up_files, find_oversized_file, prepare_all
+from .inventory import list_file_backups
 from .progress import application_lock, has_complete_files, host_lock, read_progress, update_progress
 from .repair import remove_unused_caches, repair
-from .repository import LONG_LOCK_WAIT, LockedError, list_repositories, prepare
+from .repository import LONG_LOCK_WAIT, LockedError, prepare
 from .retention import expire
 from .room import refusal_reason
 from .settings import Repository, read_settings
@@ -126,8 +127,10 @@ def run_round(
         repository for repository in repositories if repository.label in backup_times and applications
     ]
     # The updated repositories have all received the same files, so the files are counted only in the first one.
-    for listing in list_repositories(updated_repositories[:1]):
-        update_progress(file_counts=count_backed_up_files(listing.snapshots, read_settings().host, time.time()))
+    for repository in updated_repositories[:1]:
+        listings = list_file_backups(applications, label=repository.label)
+        snapshots = [snapshot for listing in listings for snapshot in listing.snapshots]
+        update_progress(file_counts=count_backed_up_files(snapshots, read_settings().host, time.time()))
     return failures
 
 
@@ -187,16 +190,16 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     if not running_backups:
         repair()
         remove_unused_caches()
-    for repository in read_settings().database_repositories:
-        # Initialise the repositories of databases first, because database backups wait for them. Errors are ignored
-        # here: the database hosts report a repository that they cannot reach.
+    for repository in read_settings().all_repositories:
+        # Initialise all repositories first, because the backups of other hosts wait for them. Errors are ignored
+        # here: those hosts report a repository that they cannot reach.
         with suppress(HostError):
             if repository.is_maintained_here:
                 prepare(repository)
     failures = run_round(running_backups, due_repositories())
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.
-    for repository in (*read_settings().database_repositories, *read_settings().file_repositories):
+    for repository in read_settings().all_repositories:
         may_be_locked = not repository.holds_databases and (running_backups or repository.label in failures)
         try:
             # If the repository is out of space, expire backups even though it may be locked.

@@ -35,6 +35,8 @@ class Repository:
     - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
     - ``holds_databases``: it holds the backups of databases instead of files. Each database layer has its own key.
     - ``layer``: the database layer whose backups it holds; "" for the cluster's first database layer.
+    - ``application``: the application whose files it holds, under that application's key. It is "" for the *common*
+      repository of files, whose key all hosts have. Before version 2.0, all applications wrote into that one.
     """
 
     label: str
@@ -50,16 +52,19 @@ class Repository:
     is_sealed: bool = False
     holds_databases: bool = False
     layer: str = ""
+    application: str = ""
 
     @property
-    def database_set(self) -> str:
-        """For a repository of database backups, the name under which this host stores its key and related files."""
-        return f"databases-{self.layer}" if self.layer else "databases"
+    def key_name(self) -> str:
+        """The name under which this host stores the repository's key and related files; "" for the common one."""
+        if self.holds_databases:
+            return f"databases-{self.layer}" if self.layer else "databases"
+        return f"files-{self.application}" if self.application else ""
 
     @property
     def name(self) -> str:
         """The unique name of the repository."""
-        return f"{self.label} ({self.database_set})" if self.holds_databases else self.label
+        return f"{self.label} ({self.key_name})" if self.key_name else self.label
 
 
 @stored_keys(
@@ -105,7 +110,12 @@ class LocalCopy:
 @stored_keys(retention_days="days", file_repositories="places", database_repositories="stores")
 @dataclass(frozen=True, slots=True)
 class ResticSettings:
-    """This host's settings. ``database_repositories`` is empty on a host without access to database backups."""
+    """This host's settings.
+
+    - ``file_repositories``: the common repository of files in each location.
+    - ``database_repositories``, ``application_repositories``: only those for which this host has the key.
+    - ``key_per_application``: whether new backups of files go into ``application_repositories``.
+    """
 
     host: str
     retention_days: int
@@ -113,6 +123,25 @@ class ResticSettings:
     applications: dict[str, Application]
     database_repositories: tuple[Repository, ...] = ()
     local_copy: LocalCopy | None = None
+    application_repositories: tuple[Repository, ...] = ()
+    key_per_application: bool = False
+
+    @property
+    def all_repositories(self) -> tuple[Repository, ...]:
+        """Every repository for which this host has the key; those of databases come first."""
+        return (*self.database_repositories, *self.application_repositories, *self.file_repositories)
+
+    def repositories_of(self, application: str, label: str = "") -> tuple[Repository, ...]:
+        """Return the repositories that may have an application's files, its own first; with ``label``, only there."""
+        return tuple(
+            repository
+            for repository in (*self.application_repositories, *self.file_repositories)
+            if repository.application in (application, "") and label in (repository.label, "")
+        )
+
+    def destination_of(self, application: str, common: Repository) -> Repository:
+        """Return the repository that takes an application's new backups in the location of ``common``."""
+        return self.repositories_of(application, common.label)[0] if self.key_per_application else common
 
 
 def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:

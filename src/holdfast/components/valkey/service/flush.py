@@ -1,4 +1,4 @@
-"""Empty the cache of a site that has become the standby: cache-tool flush SETTINGS"""
+"""Empty a cache after a restore, or when its site has become the standby: cache-tool flush SETTINGS"""
 
 import sys
 
@@ -6,7 +6,7 @@ from .cache import Cache, read_cache
 
 
 def flush(cache: Cache) -> None:
-    """Remove all keys: they would be out of date when this site takes over again. Raises HostError."""
+    """Remove all keys, on the primary and thereby on its replicas. Raises HostError."""
     leadership, _reason = cache.find_primary()
     cache.ask(leadership.primary, cache.settings.port, "operator", "FLUSHALL", "ASYNC")
 
