@@ -22,7 +22,8 @@ name: sizes
   uploads: {{kind: files}}
 """
 # PHP ignores errors of close(), so it cannot have this option.
-WRITE_BEHIND_SPEC = SPEC.replace(PHP_APP, IDLE_APP).replace("kind: files", "kind: files, write_behind: true")
+WRITE_BEHIND = "write_behind: true, locking: false"
+WRITE_BEHIND_SPEC = SPEC.replace(PHP_APP, IDLE_APP).replace("kind: files", f"kind: files, {WRITE_BEHIND}")
 UPLOAD_MIB, WRITE_MIB, RUNS = 48, 16, 3
 
 

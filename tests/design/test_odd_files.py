@@ -22,6 +22,7 @@ from holdfast.components.postgres import parameter_risks as postgres_risks
 from holdfast.design.document import Document
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, tree_of, weaknesses
+from holdfast.design.refusals import read_source_tree
 from holdfast.model.finding import Severity
 from holdfast.model.tree import Tree
 from tests.support.cli import Desk
@@ -35,7 +36,10 @@ PUBLIC, SHORT = (
     for each in (KEY.public_key(), rsa.RSAPublicNumbers(65537, 2**1023 + 1).public_key())
 )
 FILES = {
-    **dict.fromkeys(("site/main.py", "site/a.sh", "site/public/index.php", "blog/wp-config.php", "empty"), ""),
+    **dict.fromkeys(("site/main.py", "site/a.sh", "blog/wp-config.php", "plugin/wp-config.php", "empty"), ""),
+    **dict.fromkeys(("site/public/index.php", "plugin/cart.php"), "<?php session_start();"),
+    "blog/health.php": "<?php echo 'a plugin called session_start()';",
+    "site/store/any-name": "SQLite format 3\0",
     **dict.fromkeys(("token", "keys/id_rsa", ".ssh/config"), "c2VjcmV0=\n"),
     "laptop/main.py": "",
     "laptop/.env": 'APP_ENV=dev\nAPP_DEBUG="true"\nDB_PASSWORD=hunter2\n',
@@ -117,6 +121,31 @@ def test_what_does_harm_is_named_and_blocks_no_command(folder: Path, change: str
     assert "hunter2" not in found
 
 
+def refusals(file: Path) -> str:
+    """The reasons why `check` and plans fail, although the file loads."""
+    spec = load(file)
+    tree = read_source_tree(file, spec, "app") or Tree((), str)
+    problems = registry()["app"].releases.refusals(spec, spec.layers["app"], tree) if "app" in spec.layers else ()
+    return "\n".join(f"{each.message}; {each.hint}" for each in problems)
+
+
+@pytest.mark.parametrize(("change", "said"), table("not deployed"))
+def test_what_would_lose_data_is_not_deployed(folder: Path, change: str, said: str) -> None:
+    (refusal,) = refusals(written(folder, change)).splitlines()
+    assert said in refusal
+
+
+@pytest.mark.slow
+def test_check_fails_on_unshared_files_but_other_commands_work(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    desk = Desk(written(folder, "app.files: [uploads]").parent, monkeypatch, capsys)
+    code, _, error = desk.holdfast("check")
+    assert code
+    assert "would be missing on the others" in " ".join(error.split())
+    assert desk.holdfast("describe")[0] == 0
+
+
 @pytest.mark.parametrize(("change", "said"), table("refused"))
 def test_what_cannot_work_is_refused_once_with_a_hint_that_fits(folder: Path, change: str, said: str) -> None:
     with pytest.raises(SpecError) as caught:
@@ -128,7 +157,7 @@ def test_what_cannot_work_is_refused_once_with_a_hint_that_fits(folder: Path, ch
 
 @pytest.mark.parametrize("change", [change for (change,) in table("sound")])
 def test_a_sound_file_raises_no_alarm(folder: Path, change: str) -> None:
-    assert warnings(written(folder, change)) == ""
+    assert warnings(written(folder, change)) == refusals(written(folder, change)) == ""
 
 
 @pytest.mark.slow

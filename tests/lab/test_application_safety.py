@@ -27,11 +27,11 @@ mail: {{server: 10.148.0.1, sender: {SENDER}, user: {USER}, password: mail.passw
 layers:
   edge: {{hosts: [a]}}
   dcs: {{hosts: [a]}}
-  app: {{source: site, php: ., domains: [shop.test], files: [uploads], packages: [busybox-static],
+  app: {{source: site, php: ., domains: [shop.test], files: [uploads], local: [uploads], packages: [busybox-static],
         environment: {{API_KEY: classified}},
         workers: {{each: {{command: sleep infinity}}, one: {{command: sleep infinity, single: true}}}}}}
   packaged: {{kind: app, hosts: [a], domains: [packaged.test], package: php-psr-log, php: /usr/share/php/Psr,
-             files: [config, attachments, media, Log/uploads],
+             files: [config, attachments, media, Log/uploads], public: [Log/uploads],
              writable: [/usr/share/php/config, /usr/share/php/Psr/media]}}
   box: {{kind: app, hosts: [a], domains: [box.test], source: box, image: Containerfile, port: 3000,
         files: [media], volumes: {{/data: temporary}}}}

@@ -119,7 +119,7 @@ def test_with_write_behind_small_writes_are_fast_and_close_tells_the_truth(
         return time.monotonic() - begun
 
     measured("16 MiB in writes of 8 kB take (s)", write_s())
-    site.edit("{kind: files}", "{kind: files, write_behind: true}")
+    site.edit("{kind: files}", "{kind: files, write_behind: true, locking: false}")
     try:
         site.holdfast("apply", "-y")
         seconds_until(lambda: all(writes_behind(site)))
@@ -127,7 +127,7 @@ def test_with_write_behind_small_writes_are_fast_and_close_tells_the_truth(
         assert uploads_lost_in_a_cut(site, "behind", 40) == []
         assert write_without_quorum(site, WRITE_ON_CUE.replace("1000))", "1000), os.close(file))")) == "refused\n"
     finally:
-        site.edit(", write_behind: true", "")
+        site.edit(", write_behind: true, locking: false", "")
         site.holdfast("apply", "-y")
 
 

@@ -30,7 +30,7 @@ def test_files_come_back_after_a_deletion_and_to_an_empty_server(cluster: LabClu
         for host in cluster.hosts:
             cluster.inside(host, "runuser", "-u", "app", "--", "sh", "-c", f"cd {FOLDER} && {script}")
 
-    cluster.edit("  app: {", "  backup: {}\n  app: {files: [uploads], ")
+    cluster.edit("  app: {", "  backup: {}\n  app: {files: [uploads], local: [uploads], ")
     cluster.holdfast("apply", "-y", timeout_s=400)
     run("echo old of $(hostname) > first; echo as it was > second")
     before = found()

@@ -17,9 +17,12 @@ name: apart
 hosts: {a: 10.86.5.11, b: 10.86.5.12, c: 10.86.5.13}
 layers:
   edge: {vip: 10.86.5.100}
-  app: {source: hosted, php: ., domains: [shop.test], files: [uploads], database: mariadb}
-  wiki: {kind: app, source: hosted, php: ., domains: [wiki.test], files: [uploads], database: database}
-  blog: {kind: app, source: hosted, php: ., domains: [blog.test], files: [uploads], database: database}
+  app: {source: hosted, php: ., domains: [shop.test], files: [uploads], local_sessions: true,
+    database: mariadb}
+  wiki: {kind: app, source: hosted, php: ., domains: [wiki.test], files: [uploads], local_sessions: true,
+    database: database}
+  blog: {kind: app, source: hosted, php: ., domains: [blog.test], files: [uploads], local_sessions: true,
+    database: database}
   uploads: {kind: files}
   database: {}
   mariadb: {kind: database, engine: galera}

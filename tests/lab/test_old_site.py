@@ -70,7 +70,7 @@ def test_files_that_hosts_had_for_themselves_are_shared_but_no_database(agency: 
 
 def test_a_backup_from_before_a_folder_was_shared_brings_its_files_back(agency: Agency) -> None:
     name = f"forms-{secrets.token_hex(4)}"
-    agency.edit("    files: [", f"    local: [{name}]\n    files: [{name}, ")
+    agency.edit("    files: [", f"    local: [{name}]\n    public: [{name}]\n    files: [{name}, ")
     try:
         agency.holdfast("apply", "-y", timeout_s=600)
         agency.inside("a", RUN, ROOT, "sh", "-c", f"echo kept > {name}/entry.txt")

@@ -21,7 +21,7 @@ name: dumps
 hosts: {{a: 10.146.0.11, b: 10.146.0.12, c: 10.146.0.13}}
 layers:
   edge: {{vip: 10.146.0.100}}
-{POSTGRES.layer()}{MARIADB.layer()}\
+{(POSTGRES.layer() + MARIADB.layer()).replace("files:", "local: [uploads], files:")}\
   mariadb: {{kind: database, engine: galera}}
   database: {{extensions: [pg_buffercache]}}
 """

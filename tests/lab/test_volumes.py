@@ -145,7 +145,12 @@ def test_a_container_gets_its_mounts_back(cluster: LabCluster) -> None:
 def test_sqlite_is_reported(cluster: LabCluster) -> None:
     run_in(cluster, "a", "flows", "printf 'SQLite format 3\\0' > /data/store; truncate -s 4096 /data/store")
     cluster.inside("a", "systemctl", "start", "app-flows-sqlite")
-    assert "SQLite on a shared volume (/data/store)" in str(cluster.status())
+    try:
+        assert "will damage SQLite (/data/store)" in str(cluster.status())
+    finally:
+        run_in(cluster, "a", "flows", "rm /data/store")
+        for host in cluster.hosts:
+            cluster.inside(host, "systemctl", "start", "app-flows-sqlite")
 
 
 def test_a_restore_keeps_owners(cluster: LabCluster) -> None:

@@ -286,3 +286,14 @@ def test_a_broken_file_is_refused_without_quoting_it(tmp_path: Path, service: st
     with pytest.raises(KnownError, match="docker compose config") as refusal:
         translate_services(tmp_path, service)
     assert "hunter" not in str(refusal.value)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("variable", ["DB_TYPE: sqlite3", "STORE: /data/app.db"])
+def test_a_service_with_sqlite_gets_one_host_and_passes_check(desk: Desk, variable: str) -> None:
+    service = f"{WEB}volumes: ['data:/data'], environment: {{{variable}}}}}"
+    (desk.folder / "compose.yaml").write_text(f"services:\n  {service}\nvolumes: {{data: {{}}}}\n")
+    assert desk.holdfast("init", "--compose", "compose.yaml", "--file", "new.yaml")[0] == 0
+    assert desk.holdfast("check", "--file", "new.yaml")[0] == 0
+    web = YAML(typ="safe").load(desk.folder / "new.yaml")["layers"]["web"]
+    assert (web["hosts"], web["volumes"]) == (["a"], {"/data": "local"})

@@ -176,7 +176,20 @@ def test_a_folder_with_committed_files_stays_in_the_release(tmp_path: Path) -> N
 def test_the_private_data_of_a_php_site_is_closed_to_visitors(tmp_path: Path) -> None:
     files = {"index.php": "<?php save('user_data/a.json');", ".gitignore": "user_data", "uploads/a.jpg": ""}
     plan = make_plan(tmp_path, files)
-    assert (plan.app["files"], list(plan.new_files)) == (["user_data", "uploads"], ["user_data/.htaccess"])
+    assert (plan.app["files"], "public" in plan.app) == (["user_data", "uploads"], False)
+    assert [note.split()[5] for note in plan.assumed if "`public`" in note] == ["user_data/."]
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"index.php": "", "composer.json": "{}"},
+        {"index.php": "", ".user.ini": "session.auto_start = 1"},
+        WORDPRESS | {"wp-content/plugins/cart/cart.php": "<?php session_start ();"},
+    ],
+)
+def test_php_that_may_use_sessions_gets_a_cache(tmp_path: Path, files: dict[str, str]) -> None:
+    assert "cache" in make_plan(tmp_path, files).layers
 
 
 def test_a_program_that_only_stores_uploads_runs_on_every_server(tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from holdfast.design.load import explain
 from holdfast.design.references import refuse_unknown_references
+from holdfast.design.refusals import refuse_unsafe_applications
 from holdfast.model.finding import Finding, Severity
 from holdfast.views.failures import failure_lines
 from holdfast.views.findings import findings_lines
@@ -34,6 +35,7 @@ def check(
     # to an unknown name may still be valid, so it is reported as a finding instead of an error.
     if (file.parent / ".holdfast/vault.json").exists():
         refuse_unknown_references(file, design)
+    refuse_unsafe_applications(file, design)
     spec = design.spec
     all_findings = collect_findings(file, design)
     settings_rows = explain(file) if show_all else ()

@@ -19,6 +19,8 @@ from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
+# Exists in a lab machine that has no disk image, and so uses whatever file system the lab's computer has.
+SIMULATED_DISK_MARKER = "/etc/holdfast-lab-without-disk"
 # With less free space than this, a database will soon be unable to write.
 FULL_MIB = 16
 # The free space that a stopped database needs to start again. It must exceed the 61 MiB that the configuration

@@ -9,6 +9,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
+from holdfast.host.disks import SIMULATED_DISK_MARKER
 from holdfast.lab import disk, guest, image, memory, namespaces, network, topology
 from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, is_systemd_host, run, script_argv
 from holdfast.lab.plan import (
@@ -128,6 +129,8 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     if plan.simulates_provider:
         _write_provider_files(upper, plan, machine)
     disk.create_image(draft, disk_gb)
+    if not disk.has_image(draft):
+        _write(draft / f"upper{SIMULATED_DISK_MARKER}", "")
     draft.rename(machine_dir)
 
 

@@ -12,6 +12,26 @@ class DataFolderOptions(Section):
 
     files: DataFolders = ()
     local: LocalFolders = ()
+    public: tuple[str, ...] = Field(
+        default=(),
+        description="Entries of `files` or `writable` in a PHP site's document root that visitors may read. "
+        "The others are closed, except the usual folders for uploads, such as `uploads` and `wp-content/uploads`.",
+    )
+    keep_newer_files: bool = Field(
+        default=False,
+        description="When a folder becomes shared, two hosts may have different files of the same name. `apply` then "
+        "stops. If this is true, it shares the newer one; the other stays on its host, in `NAME.before-sharing`.",
+    )
+    local_sessions: bool = Field(
+        default=False,
+        description="Allows a PHP site on several hosts without a cache. Each host then has its own sessions, so "
+        "visitors lose any login or cart that is kept in one.",
+    )
+    allow_shared_sqlite: bool = Field(
+        default=False,
+        description="Allows SQLite databases in shared folders. **One that is written to may be damaged, and so may "
+        "its backups.** It is safe for files that nobody changes, such as uploaded documents.",
+    )
     exclude: tuple[str, ...] = Field(
         default=(),
         description="Files and folders in `source` that stay out of releases: [.env, '*.sqlite3', /media]. A pattern "

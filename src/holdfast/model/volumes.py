@@ -15,6 +15,10 @@ CONTENTS = "files"
 # A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
 # ranges lie in an area that neither systemd nor Debian uses (see systemd's UIDS-GIDS page).
 FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
+SHARED_SQLITE_REMEDY = (
+    "use the cluster's database, or give the application one host and a `local` folder "
+    "(docs/how-to/backups.md#sqlite); to accept the risk, write `allow_shared_sqlite: true`"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +31,6 @@ class VolumeSettings:
     - ``kinds``: "shared", "local" or "temporary", by path in the image.
     - ``folders``: the folder of each volume that is not temporary, by path in the image.
     - ``shared_root``: the parent of the mount points of shared folders.
-    - ``sqlite_report``: the file that lists the SQLite databases on shared volumes.
     """
 
     application: str
@@ -36,7 +39,13 @@ class VolumeSettings:
     kinds: dict[str, str]
     folders: dict[str, str]
     shared_root: str
-    sqlite_report: str
+
+
+def container_root_prefix(host_id: int) -> tuple[str, ...]:
+    """Return the command prefix that runs a program as the root of the containers that use ``host_id``."""
+    first_id = host_id - host_id % IDS_PER_APP
+    id_maps = (f"--map-{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("users", "groups"))
+    return ("setpriv", "--clear-groups", "--no-new-privs", "unshare", *id_maps, "--setuid=0", "--setgid=0")
 
 
 def is_volume(folder: str) -> bool:

@@ -5,8 +5,9 @@ import gzip
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import files, sqlite_copies
 from holdfast.model.dump import DumpContents, Dumps
+from holdfast.model.programs import module_source
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import UploadFolder
 from holdfast.wire.base import Wire, single_chunk
@@ -15,11 +16,21 @@ DUMP_FILE, FILES_FILE = "database.sql.gz", "files.tar.gz"
 # The data are sent in base64, because `Wire.lines` carries only text. gzip uses its fastest level, because most
 # uploads are compressed already. It runs with low priority, so that it does not slow down the site.
 _SEND_SCRIPT = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
-# This script runs as the application. Each folder is given as FOLDER/. so that tar follows the link to a shared
-# folder. tar's exit code 1 is accepted: it means only that a file changed while it was read.
-_PACK_SCRIPT = """cd "$STATE_DIRECTORY" || exit 2
-export LC_ALL=C
-tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' "$@" || [ $? = 1 ]
+# This script runs as the application. Arguments: the source of `sqlite_copies`, FOLDER… -- TAR_ARGUMENT…
+# The SQLite databases in these folders are packed from consistent copies, and their live files are left out.
+# tar's exit code 1 is accepted: it means only that a file changed while it was read.
+_PACK_SCRIPT = f"""cd "$STATE_DIRECTORY" && scratch=$(mktemp -d -p /var/tmp) || exit 2
+trap 'rm -rf "$scratch"' EXIT
+export LC_ALL=C PATH=/usr/bin:/bin
+folders=() copies=() live_files=()
+until [ "$1" = -- ]; do folders+=("$1"); shift; done; shift
+python3 -IS -c "$0" copy "$scratch/copies" "${{folders[@]}}" > "$scratch/list" || exit 2
+while IFS= read -rd '' path; do
+    copies+=(--directory="$scratch/copies" --add-file="${{path#/}}")
+    live_files+=(--exclude="${{path#/}}"{{,{",".join(sqlite_copies.SIDE_FILE_SUFFIXES)}}})
+done < "$scratch/list"
+tar -cf - --hard-dereference --warning=no-file-changed --no-unquote --exclude=.released --exclude='.import-*' \\
+    "${{copies[@]}}" --anchored --no-wildcards "${{live_files[@]}}" --directory="$PWD" "$@" || [ $? = 1 ]
 """
 
 
@@ -28,13 +39,17 @@ def pack_command(folders: Sequence[UploadFolder]) -> tuple[str, ...]:
 
     The files of a volume have the path and the owners that they have in the container.
     """
+    # Each folder is given as FOLDER/. so that tar follows the link to a shared folder.
     # Only a container's volume has a `directory` on the host. The archive stores it under its path in the container.
     arguments = [f"--add-file={folder.folder}/." for folder in folders if not folder.directory]
     for volume in (folder for folder in folders if folder.directory):
         host_path, container_path = volume.directory.removeprefix("/"), volume.folder.removeprefix("/")
         rename = f"--transform=s,^{host_path}/,{container_path}/,S"
         arguments += ("--numeric-owner", "--directory=/", rename, f"{host_path}/.")
-    return folders[0].wrap_command(("sh", "-c", _PACK_SCRIPT, "export", *arguments))
+    # Opening a shared database that another host uses could damage it.
+    local_paths = (f"{folder.directory or folder.folder}/." for folder in folders if not folder.is_shared)
+    program = module_source(sqlite_copies.__name__)
+    return folders[0].wrap_command(("bash", "-c", _PACK_SCRIPT, program, *local_paths, "--", *arguments))
 
 
 def make_portable(dumps: Dumps, path: Path) -> DumpContents:

@@ -12,6 +12,7 @@ from pathlib import Path
 from holdfast.design.cluster_status import NOT_ASKED, Status, derive_status
 from holdfast.design.design import Design
 from holdfast.design.references import refuse_unknown_references
+from holdfast.design.refusals import refuse_unsafe_applications
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.backup import BackupListing
 from holdfast.model.errors import KnownError
@@ -358,6 +359,7 @@ class Cluster:
         self._refuse_incompatible_hosts(host_states)
         state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
         refuse_unknown_references(self.file, self.design)
+        refuse_unsafe_applications(self.file, self.design)
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         moves = await self._transition().check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))

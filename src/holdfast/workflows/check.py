@@ -1,20 +1,17 @@
 """Collect the findings about a cluster file and its applications' source files."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from holdfast.design.design import Design
-from holdfast.design.errors import SourceError
 from holdfast.design.failures import failure_findings
-from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, tree_of, weaknesses
+from holdfast.design.load import weaknesses
 from holdfast.design.references import reference_findings
+from holdfast.design.refusals import read_source_tree
 from holdfast.design.site_findings import site_findings
 from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
-from holdfast.model.tree import Tree
 from holdfast.views.terminal import say
 from holdfast.views.text import counted
 
@@ -56,19 +53,8 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 
 def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
-    for name, source in spec.sources.items():
-        scan_tree = design.components[design.member_name_for(name)].releases.weaknesses
-        # The source directory may be missing: once a release exists, this computer no longer needs the directory.
-        with suppress(SourceError, OSError):
-            entries = tree_of(file, spec, source)
-            file_paths = tuple(path for path, _, mode in entries if mode != LINK_MODE)
-            link_paths = tuple(path for path, _, mode in entries if mode == LINK_MODE)
-            read_file = partial(_read_head, file.resolve().parent / source.path)
-            yield from scan_tree(spec, spec.layers[name], Tree(file_paths, read_file, link_paths))
-
-
-def _read_head(root: Path, name: str) -> str:
-    """Return the first MAX_FILE_BYTES of a file as text, or "" if it cannot be read."""
-    with suppress(OSError), (root / name).open("rb") as stream:
-        return stream.read(MAX_FILE_BYTES).decode(errors="replace")
-    return ""
+    for name in spec.sources:
+        if tree := read_source_tree(file, spec, name):
+            yield from design.components[design.member_name_for(name)].releases.weaknesses(
+                spec, spec.layers[name], tree
+            )

@@ -9,6 +9,7 @@ from pathlib import Path
 from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedSeq
 
+from holdfast.components.app.shared_folders import find_sqlite_variable
 from holdfast.design.errors import SpecError
 from holdfast.design.planning.first_file import (
     MIN_SERVERS,
@@ -92,11 +93,12 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
 
     ``offsite`` is a destination for backups, in addition to the servers themselves.
     """
-    layers = dict(layers)
+    placement = place_layers(servers, has_database=True)
+    first_app_host = next(iter(placement["app"] or servers.hosts))
+    layers = {name: _keep_sqlite_local(name, options, first_app_host) for name, options in layers.items()}
     if any("shared" in options.get("volumes", {}).values() for options in layers.values()):
         layers["files"] = {"kind": "files"}
-    has_data = any(options["kind"] in ("database", "files") for options in layers.values())
-    placement = place_layers(servers, has_database=True)
+    has_data = any(options["kind"] in ("database", "files") or "volumes" in options for options in layers.values())
     if has_data:
         layers["backup"] = {"kind": "backup"}
     if has_data and offsite:
@@ -108,8 +110,20 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
         if options["kind"] == name:
             del layers[name]["kind"]
         if hosts:
-            layers[name]["hosts"] = list(hosts)
+            layers[name].setdefault("hosts", list(hosts))
     return layers
+
+
+def _keep_sqlite_local(name: str, options: Options, host: str) -> Options:
+    """Return a layer's options; if it would keep SQLite on a shared volume, with one host and local volumes."""
+    volumes = options.get("volumes", {})
+    shared = [path for path, kind in volumes.items() if kind == "shared"]
+    environment = {variable: str(value) for variable, value in options.get("environment", {}).items()}
+    if not find_sqlite_variable(environment, shared, shared):
+        return options
+    say(f"{name} uses SQLite, which servers cannot share: it runs on {host} only, and its volumes are backed up")
+    kept_options = {key: value for key, value in options.items() if key != "single"}
+    return kept_options | {"hosts": [host], "volumes": volumes | dict.fromkeys(shared, "local")}
 
 
 def format_layers(layers: Mapping[str, Options]) -> str:

@@ -68,7 +68,7 @@ from holdfast.workflows.existing_data import (
     warn_of_existing_data,
 )
 from holdfast.workflows.measurements import estimate_move, read_run_records
-from holdfast.workflows.stopping import STOP_NOTICE, application_stopped
+from holdfast.workflows.stopping import STOP_NOTICE, application_stopped, has_sqlite
 
 RESUME_HINT = "tables and files are replaced only when all have arrived; run the same command to continue"
 
@@ -145,8 +145,9 @@ def run_import(
     refuse_during_live_import(design.spec, layer, "another import")
     existing_data = asyncio.run(_inspect_target(cluster, dump_import, file_imports))
     require_replace_option(existing_data, replace)
-    has_volumes = any(is_volume(file_import.target_folders[0].folder) for file_import in file_imports)
-    if has_volumes:
+    folders = [folder for file_import in file_imports for folder in file_import.target_folders]
+    must_stop = any(is_volume(folder.folder) for folder in folders) or has_sqlite(cluster, folders)
+    if must_stop:
         say(STOP_NOTICE)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
@@ -157,7 +158,7 @@ def run_import(
         )
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         component = design.member_name_for(layer)
-        with application_stopped(cluster, component, COMMAND) if has_volumes else nullcontext():
+        with application_stopped(cluster, component, COMMAND) if must_stop else nullcontext():
             if dump_import and existing_data.tables and design.spec.of_kind("backup"):
                 back_up_database(without_standby(cluster), dump_import.database.layer)
             result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()

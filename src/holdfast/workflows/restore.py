@@ -15,6 +15,7 @@ from holdfast.model.probes import Reading
 from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, RecoveryTarget
 from holdfast.model.spec import ApplicationOptions
 from holdfast.model.task import Task
+from holdfast.moving.folders import find_upload_folders
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import (
@@ -32,7 +33,7 @@ from holdfast.views.terminal import say, show
 from holdfast.wire.ssh import format_ssh_command
 from holdfast.workflows.changes import confirm_changes, perform, show_and_perform
 from holdfast.workflows.clusters import address_of, find_leader_hosts, refuse_during_live_import
-from holdfast.workflows.stopping import STOP_NOTICE, application_stopped
+from holdfast.workflows.stopping import STOP_NOTICE, application_stopped, has_sqlite
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +175,9 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
         )
     release_match_steps = release_steps(cluster, component, options.target_time, options.keep_release)
     operation = Operation(options.command, (*tasks, *release_match_steps))
-    if ApplicationOptions.of(cluster.design.spec.layers[layer]).kept_volumes and not options.missing_only:
+    application = ApplicationOptions.of(cluster.design.spec.layers[layer])
+    folders = (folder for name in application.files for folder in find_upload_folders(cluster.design, layer, name))
+    if not options.missing_only and (application.kept_volumes or has_sqlite(cluster, folders)):
         show(step_lines(*operation.steps))
         say(STOP_NOTICE)
         confirm_changes(cluster, yes)

@@ -1,22 +1,43 @@
-"""Keep a container stopped while a restore or an import replaces the files of its volumes.
+"""Keep an application stopped while a restore or an import replaces its volumes or its SQLite databases.
 
-A running container may hold those files open or in memory. It would mix its own writes with the new files. If it
+A running application may hold those files open or in memory. It would mix its own writes with the new files. If it
 uses SQLite, it would also delete a restored write-ahead log on exit.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 
+from holdfast.host import sqlite_copies
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import Unit
+from holdfast.model.programs import module_source
+from holdfast.moving.uploads import UploadFolder
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import UnreachableError
 from holdfast.runner.operation import Operation, Restart
 from holdfast.views.terminal import say
 from holdfast.workflows.changes import perform
 
-STOP_NOTICE = "the application is stopped on all hosts until its volumes have their new files"
+STOP_NOTICE = "the application is stopped on all hosts until it has its new files"
+SEARCH_TIMEOUT_S = 3600.0
+
+
+def has_sqlite(cluster: Cluster, folders: Iterable[UploadFolder]) -> bool:
+    """Return whether a local one of the ``folders`` holds an SQLite database on a reachable host. Raises RunError."""
+    argv = ("python3", "-IS", "-c", module_source(sqlite_copies.__name__), "find", ".")
+    local_folders = [folder for folder in folders if not folder.is_shared]
+
+    async def search() -> bool:
+        async with cluster.open_fleet() as fleet:
+            for folder in local_folders:
+                # The command fails if the folder is gone, which is a reason for a restore.
+                wire = fleet.wires.get(folder.member.host)
+                if wire and (await wire.run(folder.command_inside(argv), timeout_s=SEARCH_TIMEOUT_S)).stdout:
+                    return True
+        return False
+
+    return bool(local_folders) and asyncio.run(search())
 
 
 @contextmanager

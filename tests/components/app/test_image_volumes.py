@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.app.readings import read_sqlite_report
-from holdfast.components.app.service import seeding, volumes
+from holdfast.components.app.service import seeding, sqlite, volumes
 from holdfast.design.errors import SpecError
 from holdfast.host.errors import HostError
 from holdfast.model.member import Member
@@ -51,7 +51,7 @@ def make_settings(root: Path, kinds: dict[str, str]) -> VolumeSettings:
     for folder in folders.values():
         folder.mkdir(parents=True, exist_ok=True)
     folder_names = {path: str(folder) for path, folder in folders.items()}
-    return VolumeSettings("app", "app", FIRST_ID, kinds, folder_names, str(root / "shared"), str(root / "report"))
+    return VolumeSettings("app", "app", FIRST_ID, kinds, folder_names, str(root / "shared"))
 
 
 def contents_of(settings: VolumeSettings, path: str) -> Path:
@@ -173,8 +173,12 @@ def test_sqlite_is_found_on_shared_volumes_only_and_behind_no_link(tmp_path: Pat
     for path in ("/data", "/own"):
         with closing(sqlite3.connect(contents_of(settings, path) / "a/store")) as database:
             database.execute("CREATE TABLE notes (text)")
-    volumes.report_sqlite(settings)
-    reading = read_sqlite_report({"sqlite": Path(settings.sqlite_report).read_text()})
+    report, other = tmp_path / "report", ("/other", str(contents_of(settings, "/other")))
+    sqlite.main(str(report), *other)
+    assert report.read_text() == ""
+    with pytest.raises(HostError, match="would damage the SQLite database /data/a/store: "):
+        sqlite.main(str(report), "/data", str(contents_of(settings, "/data")), *other)
+    reading = read_sqlite_report({"sqlite": report.read_text()})
     assert "(/data/a/store)" in reading.warnings[Code.SQLITE_ON_SHARED_VOLUME]
     assert not read_sqlite_report({"sqlite": None}).warnings
 

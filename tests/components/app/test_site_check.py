@@ -7,7 +7,6 @@ import pytest
 from holdfast.components.app.php_syntax import find_obsolete_code
 from holdfast.components.app.service.htaccess import find_htaccess_files, format_ini_settings, to_directory_section
 from holdfast.components.app.site_check import site_weaknesses
-from holdfast.components.app.weaknesses import weaknesses
 from holdfast.components.app.written import written_folders
 from holdfast.model.spec import Spec
 from holdfast.model.tree import Tree
@@ -99,15 +98,13 @@ def test_an_old_plugin_is_one_finding() -> None:
         (".htaccess", "php_value error_log /home/me/logs/php", "error_log is ignored"),
         (".user.ini", ';error_log=a\nsession.save_path = "/var/cpanel/s"', ":2: this overrides the cluster's"),
         ("up/.htaccess", "RewriteCond %{HTTPS} off", "%{HTTPS} is always off"),
-        ("a.php", "<?php session_start();", "add `cache: {}`"),
         ("a.php", "<?php mail($to);", "no mail service is configured"),
         ("a.php", "<?php $a->mail($to); wp_mail($to);", ""),
         ("old.sql.gz", "", "every release copies 'old.sql.gz'"),
         ("wp-content/plugins/backup/schema.sql", "", ""),
         ("wp-content/gallery/a.jpg", "", "add wp-content/gallery to `files`"),
         ("doku.php", "", "add data to `files`"),
-        ("up/uploads/a.jpg", "", ""),
-        ("up/db.sqlite", "SQLite format 3\0", "would damage this SQLite database"),
+        ("up/uploads/a.jpg", "", "visitors cannot see the pictures in up"),
         ("up/Thumbs.db", "", ""),
     ],
 )
@@ -116,15 +113,8 @@ def test_a_fault_is_named_once_with_its_place(name: str, text: str, said: str) -
 
 
 def test_the_cures_cure() -> None:
-    cured = build_spec(f"{TEXT}  cache: {{}}\nmail: {{server: smtp.example.org, sender: web@example.org}}\n")
-    assert not found({"a.php": "<?php session_start(); mail($to);"}, cured)
-
-
-def test_folders_that_each_host_has_for_itself_are_named() -> None:
-    apart = build_spec(TEXT.replace("  uploads: {kind: files}\n", ""))
-    assert any("up are missing on the others" in each.message for each in weaknesses(apart, apart.layers["app"]))
-    local = build_spec(TEXT.replace("[up]", "[up, wp-content/cache], local: [wp-content/cache]"))
-    assert "the others show the old page" in found({}, local)[0]
+    cured = build_spec(f"{TEXT}mail: {{server: smtp.example.org, sender: web@example.org}}\n")
+    assert not found({"a.php": "<?php mail($to);"}, cured)
 
 
 def test_written_folders_are_known_below_the_document_root_too() -> None:
@@ -167,17 +157,3 @@ def test_no_file_is_read_that_a_visitor_may_have_brought(tmp_path: Path) -> None
         (tmp_path / folder / ".htaccess").touch()
     (tmp_path / "link").symlink_to("up")
     assert list(dict(find_htaccess_files(tmp_path, {f"{tmp_path}/up"}))) == [tmp_path, tmp_path / "-first"]
-
-
-@pytest.mark.parametrize(
-    ("options", "rules", "is_named"),
-    [
-        ("php: ., files: [private]", "", True),
-        ("php: ., files: [private]", "private/", False),
-        ("php: public, files: [private]", "", False),
-        ("php: public, files: [up, public/logs], local: [public/logs]", "", True),
-    ],
-)
-def test_a_private_folder_in_the_document_root_is_named(options: str, rules: str, is_named: bool) -> None:
-    findings = found({f"{rules}.htaccess": ""}, build_spec(TEXT.replace("php: ., files: [up]", options)))
-    assert any("visitors can download" in finding for finding in findings) == is_named

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -13,11 +14,15 @@ import pytest
 
 from holdfast.components.app.service import sharing
 from holdfast.components.gluster.readings import read_folder
+from holdfast.components.gluster.service import durability
 from holdfast.components.gluster.service.healing import HEAL_INDEX, index_marked_files
+from holdfast.components.gluster.service.receiving import require_known_format
+from holdfast.components.gluster.spec import new_defaults
 from holdfast.components.restic.service import restoring
 from holdfast.components.restic.service.settings import Application
 from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
+from holdfast.host import disks
 from holdfast.host.errors import HostError
 from holdfast.model.errors import KnownError
 from holdfast.model.folders import application_uid, shared_folder_paths
@@ -101,7 +106,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
         ("[a, b, c]}", "[a, b]}", "the files of uploads must be stored on three hosts, not 2"),
         (", hosts: [a, b, c]", "", "the files of uploads must be stored on three hosts, not 4"),
         ("files: [uploads, keys]", "files: [keys]", "no application uses the folder uploads"),
-        ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "`write_behind` delays writes"),
+        ("[a, b, c]}", "[a, b, c], write_behind: true}", "`write_behind` delays writes"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
         ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old is inside the shared folder uploads"),
         ("local: [keys]", "local: [key]", "key is not among the folders under `files`"),
@@ -219,13 +224,72 @@ def test_files_that_one_host_has_are_shared_at_its_start_and_none_is_lost(
         write(everywhere / name, "theirs", 2)
     assert lead(design, place, "true").returncode == 0
     assert not own.is_symlink(), "beside a command the application may still write there"
-    assert lead(design, place).stderr == ""
+    assert "such as 'newer', 'older'. Rename" in lead(design, place).stderr
+    assert sorted(path.read_text() for path in everywhere.iterdir()) == ["theirs", "theirs"]
+    chosen = build_design(TEXT.replace("local: [keys]", "local: [keys], keep_newer_files: true"))
+    assert lead(chosen, place).stderr == ""
     assert own.readlink() == everywhere
     assert [(own / name).read_text() for name in ("may/only", "newer", "older")] == ["mine", "mine", "theirs"]
     assert (place / "own/uploads.before-sharing/older").read_text() == "mine"
     for _ in range(2):
         sharing.main("tell", str(own))
     assert capsys.readouterr().out.count("a different version of 2 of the files, such as newer") == 1
+
+
+def test_only_different_entries_of_one_name_keep_folders_apart(place: Path) -> None:
+    own, shared = place / "own/uploads", place / "shared"
+    for folder, changed_s in ((own, 1), (shared, 2)):
+        write(folder / "deep/same", "same", changed_s)
+        write(folder / folder.name, "only here")
+    sharing.check(own, shared)
+    write(own / "kind", "")
+    (shared / "kind").mkdir()
+    for folder, text in ((own, "one"), (shared, "two")):
+        write(folder / "deep/size-and-time", text)
+        (folder / "link").symlink_to(text)
+    with pytest.raises(HostError, match=r"^3 of the files .* 'deep/size-and-time', 'kind', 'link'\."):
+        sharing.check(own, shared)
+
+
+def test_locks_work_unless_the_file_gives_them_up(design: Design) -> None:
+    without = build_design(TEXT.replace("[a, b, c]}", "[a, b, c], locking: false}"))
+    for made, is_locking in ((design, True), (without, False)):
+        member, layer = Member("gluster", "a"), made.spec.layers["uploads"]
+        options = json.loads(text_of(made, member, "/etc/glusterfs/holdfast.json"))["options"]
+        assert (options["performance.quick-read"] == "off") == is_locking
+        assert (
+            "entry-timeout=0" in text_of(made, member, "/etc/systemd/system/holdfast-files.service")
+        ) == is_locking
+        assert len(list(new_defaults(made.spec, layer))) == is_locking
+
+
+@pytest.mark.parametrize(
+    ("mount", "fault"),
+    [("ext4 /dev/a rw", ""), ("xfs /dev/a rw", "on xfs instead"), ("ext4 /dev/a rw,nobarrier", "with nobarrier")],
+)
+def test_a_brick_needs_a_file_system_that_keeps_its_writes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mount: str, fault: str
+) -> None:
+    device = tmp_path.stat().st_dev
+    write(tmp_path / "mounts", f"30 1 {os.major(device)}:{os.minor(device)} / / rw shared:1 - {mount}")
+    monkeypatch.setattr(durability, "MOUNTS", tmp_path / "mounts")
+    monkeypatch.setattr(disks, "SIMULATED_DISK_MARKER", str(tmp_path / "lab"))
+    with pytest.raises(HostError, match=fault) if fault else nullcontext():
+        durability.require_durable(tmp_path / "files/uploads")
+    write(tmp_path / "lab", "")
+    durability.require_durable(tmp_path / "files/uploads")
+
+
+def test_only_the_file_can_accept_another_file_system(design: Design) -> None:
+    accepted = build_design(TEXT.replace("[a, b, c]}", "[a, b, c], any_file_system: true}"))
+    assert ["'durable'" in repr(made.parts[Member("gluster", "a")]) for made in (design, accepted)] == [True, False]
+
+
+@pytest.mark.parametrize("version", ["glusterfs 12.0", "glusterfs 110.1", "glusterfs 10.3\nglusterfs 11.1", ""])
+def test_no_brick_of_an_unknown_format_is_written(version: str) -> None:
+    require_known_format("glusterfs 11.1\nRepository revision: none")
+    with pytest.raises(HostError, match="does not know the disk format"):
+        require_known_format(version)
 
 
 def test_what_stands_in_the_place_of_a_note_fails_nothing(tmp_path: Path) -> None:
@@ -260,7 +324,7 @@ def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
 
 @pytest.mark.parametrize("how", ["php: .", "command: php artisan serve"])
 def test_write_behind_is_refused_with_php(how: str) -> None:
-    text = TEXT.replace("[a, b, c]}", "[a, b, c], write_behind: true}")
+    text = TEXT.replace("[a, b, c]}", "[a, b, c], write_behind: true, locking: false}")
     build_spec(text)
     with pytest.raises(KnownError, match="app runs PHP"):
         build_spec(text.replace("command: app", how))

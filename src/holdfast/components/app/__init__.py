@@ -7,9 +7,11 @@ from holdfast.components.app.environment import check_references
 from holdfast.components.app.faults import faults
 from holdfast.components.app.inspection import inspections, log_files
 from holdfast.components.app.php import purge_cache_command
+from holdfast.components.app.private_folders import new_defaults
 from holdfast.components.app.probes import probes
 from holdfast.components.app.readings import INSTANCE_ROLE
 from holdfast.components.app.recipes import recipe
+from holdfast.components.app.refusals import refusals
 from holdfast.components.app.source_check import source_weaknesses
 from holdfast.components.app.spec import (
     AppOptions,
@@ -40,7 +42,12 @@ component = Component(
         data_folders=lambda context: (app_data_dir(context.layer), *local_volume_folders(context.spec, context.layer))
     ),
     rules=Rules(
-        check=check, check_references=check_references, weaknesses=weaknesses, files=settings_files, outage=outage
+        check=check,
+        check_references=check_references,
+        weaknesses=weaknesses,
+        new_defaults=new_defaults,
+        files=settings_files,
+        outage=outage,
     ),
     releases=Releases(
         source=source_location,
@@ -49,6 +56,7 @@ component = Component(
         command=wrap_command,
         host_command=wrap_host_command,
         weaknesses=source_weaknesses,
+        refusals=refusals,
         purge_cache=purge_cache_command,
     ),
     drills=Drills(faults=faults),

@@ -16,7 +16,13 @@ from holdfast.components.app.environment import (
 from holdfast.components.app.network import NETWORK_PACKAGES, TUN_CHECK, container_program, service_needs
 from holdfast.components.app.php import PHP_PACKAGES, php_parts
 from holdfast.components.app.recipes import interpreter_packages
-from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
+from holdfast.components.app.shared_folders import (
+    MERGE_STALL_S,
+    shared_parts,
+    sharing_check_command,
+    sqlite_check_command,
+    sqlite_parts,
+)
 from holdfast.components.app.spec import (
     WEB_STOP_S,
     AppOptions,
@@ -176,6 +182,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(program_path(layer, "run"), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
         *shared_parts(context),
+        *sqlite_parts(context.spec, layer),
         *mount_program_parts(context),
         *php_parts(context),
         *_release_parts(context),
@@ -221,7 +228,8 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     yield ports_drop_in(context, web_unit(layer))
     yield File(program_path(layer, "ended"), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755)
     sharing_check = sharing_check_command(context)
-    checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
+    commands = (mount_point_check(context.spec, layer), sharing_check, sqlite_check_command(context.spec, layer))
+    checks = [shlex.join(argv) for argv in commands if argv]
     if AppOptions.of(layer).image:
         image_folder = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
         checks.append(shlex.join((program_path(layer, "volumes"), "check", image_folder)))

@@ -92,6 +92,11 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     for folder in options.local:
         if folder not in options.files:
             yield "local", f"{folder} is not among the folders under `files`", "add it there"
+    if options.public and not options.php:
+        yield "public", "only a PHP site serves its folders", "remove it"
+    for folder in options.public:
+        if folder not in (*options.files, *options.writable):
+            yield "public", f"{quote_input(folder)} is not among the folders under `files`", "write it as it is there"
     for outer, inner in permutations(options.files, 2):
         # systemd bind-mounts these folders into the release. If the application replaced the inner folder with a
         # symlink, systemd would follow it, and the wrong mount would affect even commands that run as root.

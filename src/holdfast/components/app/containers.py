@@ -25,7 +25,7 @@ from holdfast.model.parts import File
 from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
-from holdfast.model.volumes import IDS_PER_APP, id_map_options, unpack_options
+from holdfast.model.volumes import IDS_PER_APP, container_root_prefix, id_map_options, unpack_options
 
 CONTAINER_PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -142,12 +142,10 @@ def as_container_root(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
     The command can read and write the files of all the container's users, and has no other privileges.
     """
     first_id, _ = container_id_range(layer)
-    id_maps = (f"--map-{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("users", "groups"))
-    namespace = ("setpriv", "--clear-groups", "--no-new-privs", "unshare", *id_maps, "--setuid=0", "--setgid=0")
     # The container's root cannot enter `app_data_dir` until a container has run on this host. So that folder is used
     # only if the application has `files`; volumes are stored elsewhere.
     state_dir = app_data_dir(layer) if AppOptions.of(layer).files else "/"
-    return (*namespace, "env", f"STATE_DIRECTORY={state_dir}", *argv)
+    return (*container_root_prefix(first_id), "env", f"STATE_DIRECTORY={state_dir}", *argv)
 
 
 def container_options(context: Context) -> Iterator[str]:

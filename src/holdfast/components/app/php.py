@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from holdfast.components.app.environment import CA_FILE, cache_terms_and_port, private_config_file
+from holdfast.components.app.private_folders import private_folders
 from holdfast.components.app.spec import (
     DEFAULT_HEALTH_PATH,
     AppOptions,
@@ -69,6 +70,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         folder=_config_folder(layer),
         root=root,
         uploads=[*uploads, *options.writable],
+        private_folders=list(private_folders(context.spec, production).values()),
         health_path=DEFAULT_HEALTH_PATH,
         socket_dir=SOCKET_DIR,
         htaccess_output=HTACCESS_OUTPUT,
@@ -99,7 +101,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         "php.sh.j2",
         preload=f"{_config_folder(layer)}/uploads.php" if shared_paths else "",
         memory_command=f"{memory_budget.PROGRAM} {layer.name}",
-        package_folders=folders_in_code(layer) if options.package else (),
+        package_folders=[name for name in folders_in_code(layer) if options.package and name not in options.public],
         htaccess_program=program_path(layer, "htaccess"),
     )
     yield File(program_path(layer, "php"), start_script, mode=0o755, unit=app_unit(layer), effect=Effect.RESTART)

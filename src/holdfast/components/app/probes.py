@@ -12,6 +12,7 @@ from holdfast.components.app.readings import (
     read_sqlite_report,
     read_worker_states,
 )
+from holdfast.components.app.shared_folders import sqlite_report
 from holdfast.components.app.spec import (
     DEFAULT_HEALTH_PATH,
     AppOptions,
@@ -20,7 +21,6 @@ from holdfast.components.app.spec import (
     port_of,
     web_unit,
 )
-from holdfast.components.app.volumes import sqlite_report
 from holdfast.components.app.workers import guard_command, guard_unit_name, workers_by_unit
 from holdfast.model.component import Context
 from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Call, Probe, Reading, command, host_state, http_request
@@ -44,17 +44,17 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     if options.single:
-        return (_instance_probe(context, web_probes[-1]), *_volume_probes(context.layer))
-    return (*web_probes, *_worker_probes(context.layer), *_volume_probes(context.layer))
+        return (_instance_probe(context, web_probes[-1]), *_sqlite_probes(context))
+    return (*web_probes, *_worker_probes(context.layer), *_sqlite_probes(context))
 
 
-def _volume_probes(layer: Layer) -> Iterator[Probe]:
-    """Yield the probe that reports SQLite databases on shared volumes.
+def _sqlite_probes(context: Context) -> Iterator[Probe]:
+    """Yield the probe that reports SQLite databases in shared folders.
 
-    A systemd timer searches the volumes. The probe reads only the result, because access to a volume may hang.
+    A systemd timer searches the folders. The probe reads only the result, because access to a folder may hang.
     """
-    if "shared" in AppOptions.of(layer).volumes.values():
-        yield Probe("volumes", host_state(texts={"sqlite": sqlite_report(layer)}), read_sqlite_report)
+    if report := sqlite_report(context.spec, context.layer):
+        yield Probe("volumes", host_state(texts={"sqlite": report}), read_sqlite_report)
 
 
 def _tcp_probe(context: Context) -> Probe:

@@ -7,6 +7,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from holdfast.model.probes import Answer, Output, Reading, State, merge_readings
+from holdfast.model.volumes import SHARED_SQLITE_REMEDY
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # An application with the option ``single`` runs on one host at a time, as *the instance*. That host has this role.
@@ -65,13 +66,10 @@ def read_page(answer: Answer, host_header: str, path: str) -> Reading:
 
 
 def read_sqlite_report(answer: Answer) -> Reading:
-    """Read which SQLite databases were found on shared volumes."""
+    """Read which SQLite databases were found in shared folders."""
     if not answer["sqlite"]:
         return Reading(State.OK)
-    text = (
-        f"SQLite on a shared volume ({answer['sqlite'][:_QUOTED_CHARS_MAX]}) is slow, and is damaged if two hosts "
-        "use it. Use the cluster's database; if the image does not support that, set `single: true`"
-    )
+    text = f"a shared folder will damage SQLite ({answer['sqlite'][:_QUOTED_CHARS_MAX]}): {SHARED_SQLITE_REMEDY}"
     return Reading(State.OK, warnings={Code.SQLITE_ON_SHARED_VOLUME: text})
 
 

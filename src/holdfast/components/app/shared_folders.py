@@ -1,15 +1,17 @@
-"""Connect an application to its shared folders, and move a host's local files into them."""
+"""Connect an application to its shared folders, move a host's local files into them, and keep SQLite out."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator, Mapping
 from itertools import chain
 
-from holdfast.components.app.spec import app_data_dir, app_name, program_path
+from holdfast.components.app.spec import AppOptions, app_data_dir, app_name, program_path
 from holdfast.model.component import Context
 from holdfast.model.folders import shared_folder_paths
-from holdfast.model.parts import File, Part, Step
+from holdfast.model.parts import File, Part, Step, running_unit
 from holdfast.model.programs import launcher_file
+from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import render
-from holdfast.model.volumes import is_volume
+from holdfast.model.volumes import CONTENTS, is_volume
 
 # When the application starts, the *merge* (see `service/sharing.py`) copies the host's local files into the shared
 # folders. This is how long such a start may go without progress.
@@ -49,13 +51,18 @@ def sharing_check_command(context: Context) -> tuple[str, ...]:
 
     It runs before the application is stopped, so a refusal causes no outage.
     """
-    links = _shared_links(context)
-    return _sharing_command(context, "check", *chain(*links.items())) if links else ()
+    return _sharing_command(context, "check", *_merge_arguments(context)) if _shared_links(context) else ()
 
 
 def merge_command(context: Context) -> str:
     """Return the command that moves a host's local files into the shared folders while the application is down."""
-    return " ".join((program_path(context.layer, "sharing"), "merge", *chain(*_shared_links(context).items())))
+    return " ".join((program_path(context.layer, "sharing"), "merge", *_merge_arguments(context)))
+
+
+def _merge_arguments(context: Context) -> tuple[str, ...]:
+    options = AppOptions.of(context.layer)
+    flags = {"--keep-newer": options.keep_newer_files, "--allow-sqlite": options.allow_shared_sqlite}
+    return (*(flag for flag, is_set in flags.items() if is_set), *chain(*_shared_links(context).items()))
 
 
 def _shared_links(context: Context) -> dict[str, str]:
@@ -71,3 +78,50 @@ def _sharing_command(context: Context, *arguments: str) -> tuple[str, ...]:
     """Return the command that runs `service/sharing.py` as the application's user."""
     user, program = app_name(context.layer), program_path(context.layer, "sharing")
     return ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", program, *arguments)
+
+
+def sqlite_report(spec: Spec, layer: Layer) -> str:
+    """Return the file that lists the SQLite databases in an application's shared folders; "" if nothing looks."""
+    is_watched = shared_folder_paths(spec, layer) and not AppOptions.of(layer).allow_shared_sqlite
+    return f"/run/holdfast-{app_name(layer)}.sqlite" if is_watched else ""
+
+
+def sqlite_parts(spec: Spec, layer: Layer) -> Iterator[Part]:
+    """Yield the timer that searches the shared folders for SQLite, and a step that fails while it finds any."""
+    if not (report := sqlite_report(spec, layer)):
+        return
+    name, program = app_name(layer), program_path(layer, "sqlite")
+    paths = shared_folder_paths(spec, layer).items()
+    arguments = chain(*((folder, f"{path}/{CONTENTS}" if is_volume(folder) else path) for folder, path in paths))
+    yield launcher_file(program, "app sqlite", report, *arguments)
+    service = render(__package__, "sqlite.service.j2", name=name, program=program)
+    yield File(f"/etc/systemd/system/{name}-sqlite.service", service)
+    yield from running_unit(f"{name}-sqlite.timer", render(__package__, "sqlite.timer.j2", name=name))
+    yield Step(f"refuse SQLite in the shared folders of {layer.name}", (program,), ("test", "!", "-s", report))
+
+
+def sqlite_check_command(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Return the command that fails if a shared folder holds an SQLite database; () if that is allowed.
+
+    The search takes seconds, so it is skipped if the timer's last search found nothing.
+    """
+    report = sqlite_report(spec, layer)
+    script = '[ -e "$0" ] && [ ! -s "$0" ] || exec "$1"'
+    return ("sh", "-c", script, report, program_path(layer, "sqlite")) if report else ()
+
+
+def find_sqlite_variable(environment: Mapping[str, str], folders: Collection[str], shared: Collection[str]) -> str:
+    """Return a variable that puts an SQLite database into one of the ``shared`` folders; "" if there is none.
+
+    ``folders`` are all folders and volumes that the application keeps.
+    """
+    matches = {name: re.search(r"[\w./-]*/[\w.-]+\.(db|sqlite3?)\b", text) for name, text in environment.items()}
+    paths = {name: f"/{match[0]}" for name, match in matches.items() if match}
+    for name, path in paths.items():
+        enclosing = (folder for folder in folders if f"/{folder.lstrip('/')}/" in path)
+        if max(enclosing, key=len, default="") in shared:
+            return name
+    # Without a path, an image's database may be on any volume. So all of them must be shared.
+    if paths or not folders or not all(is_volume(folder) and folder in shared for folder in folders):
+        return ""
+    return next((name for name, text in environment.items() if "sqlite" in text.lower()), "")

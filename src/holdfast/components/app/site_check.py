@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.components.app.php_syntax import find_calls, find_obsolete_code, line_at, mask_non_code
+from holdfast.components.app.private_folders import private_folders
 from holdfast.components.app.spec import AppOptions, current_release
-from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
 from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
 from holdfast.model.fields import quote_input
@@ -31,9 +31,7 @@ _OLD_SERVER_PATH = re.compile(
 _THIRD_PARTY_FOLDER = re.compile(
     r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)"
 )
-_PRIVATE_FOLDER = re.compile(
-    r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
-)
+_PICTURE = re.compile(r"(?i)\.(avif|gif|jpe?g|png|svg|webp)$")
 _LOG_FILE_REMEDY = "remove the line: `holdfast logs` shows PHP's errors"
 _BYTES_BY_SUFFIX = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, problem and remedy.
@@ -55,13 +53,12 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
         *find_obsolete_code(scripts),
         *_find_old_paths(layer, scripts, config_files),
         *(problem for name, text in config_files.items() for problem in _check_directives(spec, layer, name, text)),
-        *_check_sessions_and_mail(spec, layer, scripts),
+        *_check_mail(spec, layer, scripts),
     )
     yield from _group_findings(options.source, problems)
     yield from _find_site_copies(layer, tree.names)
     yield from _check_folders(spec, layer, tree.names)
-    yield from _find_exposed_folders(layer, tree.names)
-    yield from _find_sqlite_files(spec, layer, tree)
+    yield from _find_closed_pictures(spec, layer, tree.names)
 
 
 def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[Finding]:
@@ -162,9 +159,7 @@ def _find_first_call(scripts: Mapping[str, str], function: str) -> tuple[str, in
     return None
 
 
-def _check_sessions_and_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
-    if (remedy := session_remedy(spec, layer)) and (location := _find_first_call(scripts, "session_start")):
-        yield *location, LOCAL_SESSIONS, remedy
+def _check_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
     if not spec.mail and AppOptions.of(layer).mail == "send":
         remedy = "name your mail service in the cluster file: `mail: {server, user, password, sender}`"
         # Every WordPress site sends mail, so without a call of mail(), point to line 1 of its configuration.
@@ -215,27 +210,11 @@ def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator
             yield Finding(message, f"layers.{layer.name}.local", "take the folder out of `local`")
 
 
-def _find_exposed_folders(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
-    """Report folders in ``files`` whose names sound private, but that are served without a `.htaccess` file."""
-    options = AppOptions.of(layer)
-    for folder in options.files:
-        is_served = options.php == "." or folder.startswith(f"{options.php}/")
-        if is_served and _PRIVATE_FOLDER.search(folder) and f"{folder}/.htaccess" not in names:
-            remedy = (
-                f"if it is private, write `Require all denied` into {folder}/.htaccess. "
-                "If the site already runs, do that on the servers too: a release does not update this folder"
-            )
-            yield Finding(f"visitors can download the files in {folder}", f"layers.{layer.name}.files", remedy)
-
-
-def _find_sqlite_files(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
-    """Yield the SQLite databases that the source would put into a shared folder."""
-    options = AppOptions.of(layer)
-    for folder in options.shared_files(spec):
-        candidates = (
-            name for name in tree.names if name.startswith(f"{folder}/") and re.search(r"\.(db|sqlite)\d?$", name)
-        )
-        for name in candidates:
-            if tree.read(name).startswith("SQLite format 3"):
-                remedy = f"move the data into the cluster's database; with one host, `local: [{folder}]` is enough"
-                yield Finding("a shared folder would damage this SQLite database", f"{options.source}/{name}", remedy)
+def _find_closed_pictures(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
+    """Report folders with pictures that are closed to visitors only because the file does not choose."""
+    if "public" in layer.options.model_fields_set:
+        return
+    for folder in private_folders(spec, layer):
+        if any(name.startswith(f"{folder}/") and _PICTURE.search(name) for name in names):
+            remedy = f"if they should, write `public: [{folder}]`; if not, write `public: []`"
+            yield Finding(f"visitors cannot see the pictures in {folder}", f"layers.{layer.name}.files", remedy)

@@ -8,7 +8,7 @@ from holdfast.components.app.command_check import commands_by_option
 from holdfast.components.app.recipes import NODE_REMEDY, node_version_conflict
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.spec import AppOptions
-from holdfast.components.app.weaknesses import LOCAL_SESSIONS, is_for_development, session_remedy
+from holdfast.components.app.weaknesses import is_for_development
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer, Spec
@@ -27,17 +27,7 @@ _SCRIPT = re.compile(
 def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     """Yield the findings in the source files of an application."""
     options, location = AppOptions.of(layer), f"layers.{layer.name}"
-    site_findings = tuple(site_weaknesses(spec, layer, tree))
-    yield from site_findings
-    # Assume that a PHP site uses sessions even if no source file starts one: a framework starts them in its own code,
-    # which is fetched only during the build. WordPress is the exception, because it keeps logins in cookies.
-    is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
-    is_reported = any(finding.message == LOCAL_SESSIONS for finding in site_findings)
-    has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
-    # Laravel does not use PHP's sessions either. Its variable SESSION_DRIVER is checked in `weaknesses.py`.
-    has_own_sessions = is_wordpress or "SESSION_DRIVER" in options.environment
-    if options.php and has_code and not (has_own_sessions or is_reported) and (remedy := session_remedy(spec, layer)):
-        yield Finding(LOCAL_SESSIONS, location, remedy)
+    yield from site_weaknesses(spec, layer, tree)
     if key_file := next(filter(_PRIVATE_KEY_FILE.fullmatch, tree.names), ""):
         message = f"every release copies the private key {quote_input(key_file)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from holdfast.components.app.spec import AppOptions, app_data_dir, app_name, program_path
 from holdfast.host import records
 from holdfast.model.folders import MOUNT_ROOT, first_container_id, volume_folders
-from holdfast.model.parts import Directory, File, Part, running_unit
+from holdfast.model.parts import Directory, File, Part
 from holdfast.model.programs import launcher_file
 from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.templates import render
@@ -22,19 +22,13 @@ def volume_parts(spec: Spec, layer: Layer) -> Iterator[Part]:
     """Yield the programs and units that check, prepare and watch the volumes of an image."""
     options, name = AppOptions.of(layer), app_name(layer)
     folders, program = volume_folders(spec, layer), program_path(layer, "volumes")
-    settings = VolumeSettings(
-        layer.name, name, first_container_id(layer), dict(options.volumes), folders, MOUNT_ROOT, sqlite_report(layer)
-    )
+    settings = VolumeSettings(layer.name, name, first_container_id(layer), dict(options.volumes), folders, MOUNT_ROOT)
     # The launcher must exist when `before_release` runs. It names no `unit` to restart, so it is installed early.
     yield launcher_file(program, "app volumes", records.to_json(settings))
     if options.settings:
         yield Directory(_settings_folder(layer), mode=0o700)
     if watcher := mount_watcher(layer):
         yield File(watcher, render(__package__, "watch-mounts.sh.j2", name=name), mode=0o755)
-    if "shared" in options.volumes.values():
-        service = render(__package__, "sqlite.service.j2", name=name, program=program)
-        yield File(f"/etc/systemd/system/{name}-sqlite.service", service)
-        yield from running_unit(f"{name}-sqlite.timer", render(__package__, "sqlite.timer.j2", name=name))
 
 
 def volume_options(spec: Spec, layer: Layer) -> Iterator[str]:
@@ -58,11 +52,6 @@ def settings_path(layer: Layer, path: str) -> str:
 
 def _settings_folder(layer: Layer) -> str:
     return f"/etc/holdfast/{app_name(layer)}-settings"
-
-
-def sqlite_report(layer: Layer) -> str:
-    """Return the file that lists the SQLite databases on an application's shared volumes."""
-    return f"/run/holdfast-{app_name(layer)}.sqlite"
 
 
 def mount_watcher(layer: Layer) -> str:
@@ -124,23 +113,3 @@ def volume_weaknesses(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]
     options = AppOptions.of(layer)
     if options.kept_volumes and not spec.of_kind("backup"):
         yield "volumes", "these volumes have no backup", "add `backup: {}` under `layers`"
-    if variable := _find_sqlite_variable(options):
-        harm = "an SQLite database on a shared volume is slow, and is damaged if two hosts use it"
-        remedy = "use the cluster's database; if the image cannot, it needs `single: true`"
-        yield f"environment.{variable}", harm, remedy
-
-
-def _find_sqlite_variable(options: AppOptions) -> str:
-    """Return a variable that suggests an SQLite database on a shared volume; "" if there is none."""
-    paths = {
-        name: match[0]
-        for name, text in options.environment.items()
-        if (match := re.search(r"(/[\w.-]+)+\.(db|sqlite3?)\b", text))
-    }
-    if paths:
-        kinds = {name: options.volumes.get(find_enclosing(path, options.volumes)) for name, path in paths.items()}
-        return next((name for name, kind in kinds.items() if kind == "shared"), "")
-    # No variable has a path, so the database may be on any volume. Report it only if all of them are shared.
-    if {options.volumes[path] for path in options.kept_volumes} != {"shared"}:
-        return ""
-    return next((name for name, text in options.environment.items() if "sqlite" in text.lower()), "")

@@ -7,17 +7,16 @@ from holdfast.components.app.build import database_account
 from holdfast.components.app.command_check import command_weaknesses
 from holdfast.components.app.environment import REFERENCE
 from holdfast.components.app.instance import TAKEOVER_S
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, listen_port_of
-from holdfast.components.app.volumes import sharing_remedy, volume_weaknesses
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, listen_port_of
+from holdfast.components.app.volumes import volume_weaknesses
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.folders import is_system_path
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import Layer, ShardedOptions, Spec
+from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import BackupOptions
 
-LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
 _DEBUG_MODE_HARM = "this is for development: error pages may show code and secrets to visitors"
 _SQLITE_HARM = "each host would have an SQLite database of its own"
 _USE_CLUSTER_URLS = "have the application read DATABASE_URL or CACHE_URL"
@@ -85,10 +84,6 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if options.mail == "catch":
         harm = "the application's mail never leaves the host"
         yield Finding(harm, f"{location}.mail", "remove `mail: catch` to go live", Severity.LOW)
-    # Only packages are checked for local sessions here; `source_check` does that for an application with a source.
-    # WordPress is exempt, because it keeps logins in cookies.
-    if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
-        yield Finding(LOCAL_SESSIONS, location, remedy)
     yield from _check_redundancy(spec, layer)
     yield from _check_restore_queries(spec)
 
@@ -97,19 +92,6 @@ def is_for_development(name: str, value: str) -> bool:
     """Return whether a variable switches on a framework's debug mode."""
     patterns = (pattern for pattern, harm, _ in _VARIABLE_MISTAKES if harm == _DEBUG_MODE_HARM)
     return any(re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE) for pattern in patterns)
-
-
-def session_remedy(spec: Spec, layer: Layer) -> str:
-    """Return the steps that make all hosts of a PHP site share its sessions, or "" if they already do."""
-    if len(layer.hosts) < 2 or AppOptions.of(layer).single or cache_layers_by_variable(spec, layer):
-        return ""
-    chosen_cache, caches = AppOptions.of(layer).cache, spec.of_kind("cache")
-    steps = [f"remove `cache: {chosen_cache}`"] if chosen_cache else []
-    if not caches:
-        steps.append("add `cache: {}` under `layers`")
-    elif all(isinstance(cache.options, ShardedOptions) for cache in caches):
-        steps.append("add `sessions: {kind: cache}` under `layers`: a sharded cache does not keep sessions")
-    return ", and ".join(steps)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
@@ -152,7 +134,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     mistakes = _VARIABLE_MISTAKES + _MULTI_HOST_MISTAKES if runs_on_several_hosts else _VARIABLE_MISTAKES
     for name, value in options.environment.items():
         for pattern, harm, remedy in mistakes:
-            # `volume_weaknesses` reports an SQLite database on a shared volume.
+            # `refusals.py` refuses an SQLite database on a shared volume.
             if harm == _SQLITE_HARM and "shared" in options.volumes.values():
                 continue
             if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):
@@ -178,11 +160,6 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
     if options.files and not spec.of_kind("backup"):
         yield "files", "these files have no backup", "add `backup: {}` under `layers`"
-    folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
-    if folders and len(layer.hosts) > 1 and not spec.of_kind("files"):
-        harm = f"files that one host writes to {folders} are missing on the others"
-        remedy = "list the upload folders under `volumes` as `shared`" if options.image else sharing_remedy(spec)
-        yield "files", harm, f"{remedy}; or if that is intended, add `local: [{folders}]`"
     for folder in options.files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", folder):
             harm = f"{folder} looks like a file, but would be created as a folder"

@@ -4,7 +4,7 @@ from holdfast.components.gluster.build import VOLUMES, build, data_folders, decl
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.inspection import inspections
 from holdfast.components.gluster.probes import explain_irreplaceable, probes
-from holdfast.components.gluster.spec import FolderOptions, check, outage, weaknesses
+from holdfast.components.gluster.spec import FolderOptions, check, new_defaults, outage, weaknesses
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -19,7 +19,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, new_defaults=new_defaults, outage=outage),
     membership=Membership(
         data_folders=data_folders,
         disposable_folders=lambda _context: (VOLUMES,),

@@ -159,7 +159,7 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher_file(PROGRAM, "gluster"),
         launcher_file(BRICK_PROGRAM, "gluster brick"),
         *_credential_links(),
-        *(_server_parts() if has_brick else ()),
+        *(_server_parts(context) if has_brick else ()),
         *_mount_parts(context),
         *(_volume_steps(context) if has_brick else ()),
         Step("mount the shared folder", (PROGRAM, "mount", MOUNT_UNIT), check_argv, timeout_s=STEP_TIMEOUT_S),
@@ -203,7 +203,7 @@ def _has_container_volumes(context: Context) -> bool:
     return any(is_volume(folder) for app in apps for folder in shared_folder_paths(context.spec, app))
 
 
-def _server_parts() -> Iterator[Part]:
+def _server_parts(context: Context) -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER_UNIT)
     yield Package("iproute2")
     yield Directory(BRICKS)
@@ -218,8 +218,12 @@ def _server_parts() -> Iterator[Part]:
     yield File(f"{HOOKS}/start/pre/S50holdfast", f"#!/bin/sh\nexec {free_port}\n", mode=0o755)
     scrub = _render("scrub.service.j2", server=SERVER_UNIT, mount=MOUNT_UNIT)
     yield File(f"{UNIT_FOLDER}/{SCRUB_UNIT}", scrub)
+    verify = () if FolderOptions.of(context.layer).any_file_system else (PROGRAM, "durable")
     # The timeout is long, because the brick is compared with the others before it starts.
-    yield Unit(SERVER_UNIT, timeout_s=3600.0, loads_data=True)
+    yield Unit(SERVER_UNIT, verify=verify, timeout_s=3600.0, loads_data=True)
+    if verify:
+        # A unit is verified only if its member changes.
+        yield Step("refuse a file system that loses shared files in a power cut", verify, verify)
     yield File(IS_DUE_SCRIPT, _render("is_due.sh.j2", upkeep=UPKEEP_NAME), mode=0o755)
     upkeep = _render("upkeep.service.j2", server=SERVER_UNIT, is_due=IS_DUE_SCRIPT)
     yield File(f"{UNIT_FOLDER}/{UPKEEP_NAME}.service", upkeep)

@@ -7,6 +7,7 @@ from pydantic import Field
 from holdfast.model.component import Context
 from holdfast.model.finding import Finding
 from holdfast.model.folders import SharedFolderOptions, application_uid, applications_using
+from holdfast.model.new_defaults import NewDefault
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Layer, Problem, Spec
 
@@ -22,9 +23,14 @@ class FolderOptions(SharedFolderOptions):
     """Options of a shared folder."""
 
     locking: bool = Field(
+        default=True,
+        description="Lets the holder of a file lock (`flock`) see what other hosts wrote. With false, each host "
+        "caches files, so reading is faster, but **changes to a counter or a list in a file get lost**.",
+    )
+    any_file_system: bool = Field(
         default=False,
-        description="Set this if an application locks a file with `flock` and changes it in place, as with a counter "
-        "or a JSON list; otherwise such changes get lost. It turns off caching on each host, so reading is slower.",
+        description="Allows hosts to store the files on a file system other than ext4, or without write barriers. "
+        "**A power cut of all servers can then lose the uploads of the last 35 s.**",
     )
 
 
@@ -34,7 +40,18 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield from _check_applications(spec, layer)
     if FolderOptions.of(layer).write_behind and FolderOptions.of(layer).locking:
         message = "`write_behind` delays writes, so the next process to lock a file would not see them"
-        yield Problem(("layers", layer.name, "write_behind"), message, "remove either `write_behind` or `locking`")
+        hint = "remove it; or if no application locks files there, write `locking: false`"
+        yield Problem(("layers", layer.name, "write_behind"), message, hint)
+
+
+def new_defaults(_spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the locks, which did not protect shared files before version 2.0."""
+    if "locking" not in layer.options.model_fields_set:
+        yield NewDefault(
+            f"file locks work across hosts in {layer.name}",
+            "reading shared files is slower; the hosts mount the folder again, one after the other",
+            f"layers.{layer.name}.locking: false",
+        )
 
 
 def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:

@@ -4,10 +4,13 @@ import posixpath
 import re
 from pathlib import Path
 
+from holdfast.components.app.private_folders import is_private_by_default
+from holdfast.components.app.refusals import starts_sessions
 from holdfast.components.app.written import written_folders
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL
+from holdfast.model.tree import Tree
 from holdfast.moving import wp_config
-from holdfast.moving.project.data_folders import find_data_folders, is_private_data, plan_single_instance
+from holdfast.moving.project.data_folders import find_data_folders, plan_single_instance
 from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.node import list_build_commands
 from holdfast.moving.project.stores import DATABASE_VARIABLES, add_cache, add_database, find_database
@@ -125,6 +128,8 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
         else "WordPress's themes or plugins. WordPress itself will come from Debian's package."
     )
     add_database(plan, MYSQL)
+    if starts_sessions(Tree(project.names, project.read)):
+        add_cache(plan)
     overlay_command = f"cp -R {_WORDPRESS_OVERLAY}/. . && rm -r {_WORDPRESS_OVERLAY}"
     plan.app |= {"php": ".", "install": False, "build": [overlay_command]}
     if not has_core:
@@ -169,7 +174,7 @@ def plan_php(project: Project, plan: Plan) -> bool:
     code = project.read_all(r".*\.php")
     _plan_php_database(plan, code)
     _plan_php_folders(project, plan, code)
-    if "session_start(" in code:
+    if "composer.json" in project.names or starts_sessions(Tree(project.names, project.read)):
         add_cache(plan)
     return True
 
@@ -185,10 +190,9 @@ def _plan_php_folders(project: Project, plan: Plan, code: str) -> None:
     plan.app["files"] = folders
     plan.layers["uploads"] = {"kind": "files"}
     plan.found.append(f"The site writes to these folders, which all servers share: {', '.join(folders)}.")
-    for folder in filter(is_private_data, folders):
-        if plan.app["php"] == "." and f"{folder}/.htaccess" not in project.names:
-            plan.new_files[f"{folder}/.htaccess"] = "Require all denied\n"
-            plan.assumed.append(f"Visitors must not download from {folder}/. If they may, delete its .htaccess.")
+    for folder in folders:
+        if is_private_by_default(folder, plan.app["php"]):
+            plan.assumed.append(f"Visitors must not download from {folder}/. If they may, list it under `public`.")
     if "database" not in plan.layers:
         plan_single_instance(plan, folders)
 

@@ -69,7 +69,7 @@ def add_stores(plan: Plan, dependencies: Collection[str]) -> None:
     elif any(map(_SQLITE_DRIVER.fullmatch, dependencies)):
         plan.obstacles.append(
             f"The project uses SQLite, which servers cannot share. Switch it to {DEFAULT_DATABASE}, or run it on one "
-            "server at a time (docs/how-to/single.md)."
+            "server with a `local` folder (docs/how-to/backups.md#sqlite)."
         )
     elif driver := next(filter(_UNSUPPORTED_DRIVER.fullmatch, sorted(dependencies)), ""):
         plan.obstacles.append(

@@ -1,33 +1,42 @@
 """Turn a host's local folder into a shared one. Runs as the application's own user.
 
-sharing check LOCAL SHARED [LOCAL SHARED …]    fail with the reason if a folder cannot be shared
-sharing merge LOCAL SHARED [LOCAL SHARED …]    copy LOCAL into SHARED, and replace LOCAL with a link to SHARED
-sharing tell LOCAL …                           print the report that `merge` left, and delete it
+sharing check [FLAG…] LOCAL SHARED …    fail with the reason if a folder cannot be shared
+sharing merge [FLAG…] LOCAL SHARED …    copy LOCAL into SHARED, and replace LOCAL with a link to SHARED
+sharing tell LOCAL …                    print the report that `merge` left, and delete it
 
-`merge` runs while the application is stopped.
+`merge` runs while the application is stopped. --keep-newer accepts files that differ from those in SHARED, and
+--allow-sqlite accepts SQLite databases.
 """
 
 import filecmp
+import math
 import os
 import shutil
 import stat
 import sys
-from collections.abc import Iterator
+import time
+from collections.abc import Collection, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import chain, count
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import files, sqlite_copies
 from holdfast.host.errors import HostError
+from holdfast.model.volumes import SHARED_SQLITE_REMEDY
 
-SQLITE_MAGIC, SQLITE_MIN_PAGE_BYTES = b"SQLite format 3\0", 512
 # Holdfast's own record of the releases that ran on this host. It is not copied into the shared folder.
 RELEASE_RECORD = ".released"
 REPORT_LENGTH_MAX = 2000
+# An apply does not wait long for `check`, so it compares files only for this long. `merge` compares them all.
+COMPARE_FOR_S = 45.0
 
 
-def check(local_folder: Path, shared_folder: Path) -> None:
-    """Raise HostError if sharing would damage or hide files. Raises OSError for a file that cannot be read."""
+def check(local_folder: Path, shared_folder: Path, flags: Collection[str] = (), deadline: float = math.inf) -> None:
+    """Raise HostError if sharing would damage or hide files. Raises OSError for a file that cannot be read.
+
+    No file is compared after ``deadline``, a time of the monotonic clock.
+    """
     if not os.path.lexists(local_folder):
         return
     if local_folder.is_symlink():
@@ -44,21 +53,40 @@ def check(local_folder: Path, shared_folder: Path) -> None:
             f"{local_folder} cannot be replaced with a link to the shared folder: "
             f"make the application's user the owner of {local_folder.parent} (chown)"
         )
+    conflicts = []
     for path in walk(local_folder):
-        if is_sqlite(path):
-            raise HostError(
-                f"{path} is an SQLite database, which a shared folder would damage. List its folder under "
-                "`local` too, or move the data into the cluster's database"
-            )
+        if "--allow-sqlite" not in flags and is_sqlite(path):
+            raise HostError(f"{path} is an SQLite database, which sharing would damage: {SHARED_SQLITE_REMEDY}")
+        target = shared_folder / path.relative_to(local_folder)
+        if "--keep-newer" not in flags and time.monotonic() < deadline and is_in_conflict(path, target):
+            conflicts.append(str(path.relative_to(local_folder)))
+    if conflicts:
+        raise HostError(
+            f"{len(conflicts)} of the files in {local_folder} differ from those of the same name in {shared_folder}, "
+            f"such as {', '.join(map(ascii, conflicts[:5]))}. Rename or delete the versions that you do not want, "
+            "or write `keep_newer_files: true` in the application's layer; then apply again"
+        )
+
+
+def is_in_conflict(path: Path, target: Path) -> bool:
+    """Return whether ``target`` exists and differs from ``path``, so that only one of them could be shared."""
+    # This is also false at a standby site, whose shared folder is closed and receives no files.
+    if not os.path.lexists(target):
+        return False
+    kind = stat.S_IFMT(path.lstat().st_mode)
+    if kind != stat.S_IFMT(target.lstat().st_mode):
+        return True
+    if kind == stat.S_IFLNK:
+        return path.readlink() != target.readlink()
+    return kind == stat.S_IFREG and not filecmp.cmp(path, target, shallow=False)
 
 
 def is_sqlite(path: Path) -> bool:
     """Return whether a file is an SQLite database. A file that has vanished meanwhile is not."""
     with suppress(FileNotFoundError):
-        file_stat = path.lstat()
-        if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SQLITE_MIN_PAGE_BYTES == 0:
+        if sqlite_copies.has_whole_pages(path.lstat()):
             with files.open_for_reading(path) as file:
-                return file.read(len(SQLITE_MAGIC)) == SQLITE_MAGIC
+                return file.read(len(sqlite_copies.MAGIC)) == sqlite_copies.MAGIC
     return False
 
 
@@ -73,11 +101,12 @@ def walk(folder: Path) -> Iterator[Path]:
                 yield from walk(path)
 
 
-def merge(local_folder: Path, shared_folder: Path) -> None:
+def merge(local_folder: Path, shared_folder: Path, flags: Collection[str] = ()) -> None:
     """Copy a local folder's files into the shared folder, then replace the local folder with a link to it."""
     if not local_folder.is_symlink():
         files.remove_empty_folder(local_folder)
         if local_folder.is_dir():
+            check(local_folder, shared_folder, flags)
             copy_and_set_aside(local_folder, shared_folder)
     if not local_folder.is_symlink() or local_folder.readlink() != shared_folder:
         files.link(local_folder, str(shared_folder))
@@ -88,7 +117,6 @@ def copy_and_set_aside(local_folder: Path, shared_folder: Path) -> None:
 
     This is safe to repeat after an interruption.
     """
-    check(local_folder, shared_folder)
     suffixes = chain([""], count(1))
     candidates = (local_folder.with_name(f"{local_folder.name}.before-sharing{suffix}") for suffix in suffixes)
     old_copy = next(candidate for candidate in candidates if not os.path.lexists(candidate))
@@ -171,14 +199,15 @@ def print_report(report_path: Path) -> None:
 
 def main(verb: str, *arguments: str) -> None:
     """Run the subcommand ``verb``. Raises HostError or OSError."""
-    paths = [Path(argument) for argument in arguments]
+    flags = {argument for argument in arguments if argument.startswith("--")}
+    paths = [Path(argument) for argument in arguments if argument not in flags]
     if verb == "tell":
         for local_folder in paths:
             print_report(report_file(local_folder))
         return
-    action = {"check": check, "merge": merge}[verb]
+    action = {"check": partial(check, deadline=time.monotonic() + COMPARE_FOR_S), "merge": merge}[verb]
     for local_folder, shared_folder in zip(paths[::2], paths[1::2], strict=True):
-        action(local_folder, shared_folder)
+        action(local_folder, shared_folder, flags)
 
 
 if __name__ == "__main__":

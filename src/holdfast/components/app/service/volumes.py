@@ -2,7 +2,6 @@
 
 volumes SETTINGS check IMAGE      fail if starting this image, an OCI directory, would erase or hide files
 volumes SETTINGS prepare IMAGE    wait for the shared folder, and fill new volumes from the image
-volumes SETTINGS sqlite           list the SQLite databases on shared volumes in the report file
 """
 
 import json
@@ -10,7 +9,6 @@ import os
 import posixpath
 import shlex
 import sys
-from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
@@ -21,13 +19,11 @@ from holdfast.host.errors import HostError
 from holdfast.model.volumes import CONTENTS, LOCAL_ROOT, VolumeSettings, find_enclosing, folder_name
 
 from .seeding import PODMAN, prepare_volumes, read_image_config
-from .sharing import is_sqlite
 
 # The folder, next to those of the volumes, for files that an operator has set aside.
 SET_ASIDE_FOLDER = ".unused"
 INSPECT_TIMEOUT_S = 60.0
-# The search for SQLite examines this many entries of each volume, the shallowest first.
-SEARCHED_ENTRIES_MAX, ENTRIES_PER_FOLDER_MAX = 3000, 200
+ENTRIES_PER_FOLDER_MAX = 200
 
 
 def read_volumes(image: Path) -> set[str]:
@@ -148,31 +144,6 @@ def list_entries(directory: Path) -> list[tuple[Path, bool]]:
         return [(directory / entry.name, entry.is_dir(follow_symlinks=False)) for entry in first_entries]
 
 
-def find_sqlite(contents: Path) -> Path | None:
-    """Return an SQLite database near the top of a directory tree, if there is one."""
-    pending = deque([(contents, True)])  # Pairs of (path, is_directory).
-    for _ in range(SEARCHED_ENTRIES_MAX):
-        if not pending:
-            break
-        path, is_directory = pending.popleft()
-        # The container may remove or replace the entry meanwhile.
-        with suppress(OSError):
-            if is_directory:
-                pending += list_entries(path)
-            elif is_sqlite(path):
-                return path
-    return None
-
-
-def report_sqlite(settings: VolumeSettings) -> None:
-    """Report the first SQLite database found in each shared volume, by its path in the container."""
-    paths = []
-    for volume, folder in settings.folders.items():
-        if settings.kinds[volume] == "shared" and (database := find_sqlite(Path(folder, CONTENTS))):
-            paths.append(f"{volume}/{database.relative_to(Path(folder, CONTENTS))}")
-    files.replace(Path(settings.sqlite_report), "".join(filter(str.isprintable, ", ".join(paths))))
-
-
 def main(settings: VolumeSettings, verb: str, image: str = "") -> None:
     """Run the subcommand ``verb``. Raises HostError or OSError."""
     if verb == "check":
@@ -181,8 +152,6 @@ def main(settings: VolumeSettings, verb: str, image: str = "") -> None:
         refuse_hiding(settings)
     elif verb == "prepare":
         prepare_volumes(settings, Path(image))
-    else:
-        report_sqlite(settings)
 
 
 if __name__ == "__main__":

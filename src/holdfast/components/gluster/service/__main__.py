@@ -6,6 +6,7 @@ gluster-tool stop [PID]             when glusterd's unit stops: stop serving fil
                                     exited by itself), do nothing
 gluster-tool volume [--is-made]     create the volume and set its options; runs on one server only
 gluster-tool copy [--is-made]       create this server's brick; an empty one gets all files from the others
+gluster-tool durable                fail if the brick's file system can lose acknowledged writes
 gluster-tool expel HOST             take the brick of a host out of the volume
 gluster-tool survivor assess|detach assess: report how current the last surviving brick is
                                     detach: separate that brick from the lost ones
@@ -28,8 +29,9 @@ import sys
 from holdfast.host import files
 from holdfast.host.errors import HostError
 
-from . import handles, scrubbing, survivor
+from . import durability, handles, scrubbing, survivor
 from .admission import require_comparison
+from .facts import read_settings
 from .glusterd import prepare, reload, restart_crashed_brick, stop_cleanly
 from .healing import REINDEX_DUE_FILE, reindex
 from .relay import relay
@@ -82,6 +84,8 @@ def main(*arguments: str) -> None:
                 make_brick()
             case ("copy", "--is-made"):
                 sys.exit(not is_brick_ready())
+            case ("durable",):
+                durability.require_durable(read_settings().brick_path)
             case ("expel", host):
                 remove_brick(host)
             case ("survivor", "assess"):

@@ -11,10 +11,12 @@ import os
 import struct
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import disks, files
+from holdfast.host.errors import HostError
 
 from .facts import INTERNAL_PREFIX
 
+MOUNTS = Path("/proc/self/mountinfo")
 # From linux/fs.h.
 GET_FLAGS, SET_FLAGS = 0x80086601, 0x40086602
 SYNC, NO_ATIME = 0x08, 0x80
@@ -56,11 +58,29 @@ def needs_attribute(root: Path) -> bool:
 
 def file_system_type(path: Path) -> str:
     """Return the type of the file system that a path is on, or "" if that file system has no device of its own."""
+    return _read_mount(path)[0]
+
+
+def _read_mount(path: Path) -> tuple[str, list[str]]:
+    """Return the `file_system_type` of a path, and the options of that file system."""
     device_id = path.stat().st_dev
-    mounts = (line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines())
+    mounts = (line.split() for line in MOUNTS.read_text().splitlines())
     device = f"{os.major(device_id)}:{os.minor(device_id)}"
-    # In each line, the third field is the device, and the type follows the separator "-".
-    return next((fields[fields.index("-") + 1] for fields in mounts if fields[2] == device), "")
+    # In each line, the third field is the device. The type follows the separator "-", and the options come last.
+    matches = ((fields[fields.index("-") + 1], fields[-1].split(",")) for fields in mounts if fields[2] == device)
+    return next(matches, ("", []))
+
+
+def require_durable(brick: Path) -> None:
+    """Raise HostError if a brick, which need not exist yet, could lose acknowledged writes in a power cut."""
+    folder = next(path for path in (brick, *brick.parents) if path.exists())
+    kind, options = _read_mount(folder)
+    if (kind != "ext4" or "nobarrier" in options) and not Path(disks.SIMULATED_DISK_MARKER).exists():
+        fault = "mounted with nobarrier" if kind == "ext4" else f"on {kind or 'a file system'} instead of ext4"
+        raise HostError(
+            f"{folder} is {fault}, so a power cut could lose acknowledged uploads. Use servers that have ext4 with "
+            f"default options there; to accept the loss, write `any_file_system: true` in the layer {brick.name}"
+        )
 
 
 def _read_flags(descriptor: int) -> int:

@@ -22,6 +22,7 @@ from .progress import ROOT
 from .repository import (
     FALLBACK_SUFFIX,
     INCOMPLETE,
+    UNDO,
     Snapshot,
     check_data,
     check_result,
@@ -34,6 +35,7 @@ from .repository import (
     run,
 )
 from .settings import Application, LocalCopy, Repository, read_settings, repositories_in_folder
+from .sqlite_view import BackupView, consistent_view
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
@@ -95,9 +97,17 @@ def back_up_one(
     application: Application, host: str, repository: Repository, lock_wait: str, tags: Sequence[str]
 ) -> None:
     """Back up the existing folders of an application. The first tag is the application's name. Raises HostError."""
+    if any(Path(folder).is_dir() for folder in application.folders):
+        # A database that cannot be copied must not prevent the restore that would replace it.
+        with consistent_view(application, no_symlinks_wrapper(application), may_fail=UNDO in tags[1:]) as view:
+            back_up_view(application, view, host, repository, lock_wait, tags)
+
+
+def back_up_view(
+    application: Application, view: BackupView, host: str, repository: Repository, lock_wait: str, tags: Sequence[str]
+) -> None:
+    """Do the work of `back_up_one`, reading the folders through ``view``. Raises HostError."""
     folders = [folder for folder in application.folders if Path(folder).is_dir()]
-    if not folders:
-        return
     name, tag_list = tags[0], ",".join(tags)
     if application.shared_folders:
         tag_list += f",{INODES_TAG}={inode_fingerprint(application)}"
@@ -106,7 +116,7 @@ def back_up_one(
     # The files of a container's volume are in a subfolder.
     file_roots = (f"{folder}/{CONTENTS}" if folder in application.volumes else folder for folder in folders)
     excludes = [f"--exclude={root}/{subfolder}" for root in file_roots for subfolder in STAGING_FOLDERS]
-    arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
+    arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *view.options, *folders)
     parent_id_file = parent_file(repository, name, host)
     # Shared folders are network mounts. If this host stores a copy of them on its own disk, the backup reads that
     # copy, which is faster. One backup a day reads the mount instead, so that backups do not depend on a single disk.
@@ -114,13 +124,13 @@ def back_up_one(
     if may_read_copy and (copy := find_current_copy(application)):
         # The local copy and the mount differ in inodes and times, so each needs its own parent snapshot.
         started_at, local_parent_id_file = time.time(), parent_file(repository, name, f"{host} local")
-        wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
+        wrapper = local_copy.bind_mount_wrapper(copy, view.wrapper)
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
         # Only a snapshot with a signed receipt (see `receipts.py`) counts as a backup. An unreliable one gets none.
         if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, started_at):
             sign_snapshot(repository, lock_wait, name, result, snapshot_id)
             return
-    result, snapshot_id = make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file)
+    result, snapshot_id = make_snapshot(repository, arguments, view.wrapper, parent_id_file)
     sign_snapshot(repository, lock_wait, name, result, snapshot_id)
 
 

@@ -264,7 +264,7 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
             target = folder / directory / name
             if not (only_missing and os.path.lexists(target)):
                 # Remove a symlink to a directory too, because shutil.move would move the file into that directory.
-                if target.is_dir():
+                if target.is_symlink() or target.is_dir():
                     remove_path(target)
                 shutil.move(Path(directory, name), target)
 
