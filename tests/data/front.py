@@ -17,7 +17,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
 
-DOOR, NOWHERE, APP, HEALTH, BALANCER = 1443, 7999, 7990, 7991, 7992
+DOOR, NOWHERE, APP, HEALTH, BALANCER, ELSEWHERE = 1443, 7999, 7990, 7991, 7992, 7993
 SCRIPT = "Sec-Fetch-Dest: script"
 
 
@@ -85,9 +85,12 @@ def balancer(folder: Path) -> Path:
             f"    stats socket {folder}/admin\ndefaults web\n",
         ),
         (r"bind \S+:7902", f"bind {everywhere}"),
-        (r"bind \S+:7906", f"bind 127.0.0.1:{BALANCER}"),
+        (r"bind \S+:7906.*", f"bind 127.0.0.1:{BALANCER}"),
         (r"/run/haproxy", str(folder)),
         (r'uri "[^"]+"', "uri /up"),
+        # These servers have no TLS proxy.
+        (r":\d+ ssl .* verifyhost \S+", ":8000"),
+        (r"http-reuse always", "option http-server-close"),
         (r"server (first|second|only) \S+", rf"server \1 127.0.0.11:{APP}"),
         *(
             (rf"server {name} \S+:{before}", f"server {name} 127.0.0.{number}:{after}")
@@ -109,6 +112,7 @@ def settings(folder: Path) -> Path:
         (r"listen 80\b", "listen 1080"),
         (r"include \S+/ipv6-\S+;", ""),
         (r"127\.0\.0\.1:7903", f"127.0.0.1:{NOWHERE}"),
+        (r"127\.0\.0\.1:7910", f"127.0.0.1:{ELSEWHERE}"),
         (r" +server \S+ backup max_fails=0;\n", ""),
         (r"/run/haproxy", str(folder)),
         (r"pid /run/nginx\.pid", f"pid {folder}/pid"),

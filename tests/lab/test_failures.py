@@ -56,7 +56,7 @@ def parts(design: Design, component: str) -> list[Unit]:
 def weaknesses_of(design: Design, cost: Cost) -> tuple[bool, bool]:
     """Whether pages and orders are served in the end."""
     away = {name for name, outage in cost.outages.items() if outage.lasts_until_repair}
-    door = {design.member_name_for(kind) for kind in ("edge", "app")} | {"keepalived", "haproxy"}
+    door = {design.member_name_for(kind) for kind in ("edge", "app")} | {"keepalived", "haproxy", "tlsproxy"}
     pages = away.isdisjoint(door)
     return pages, pages and design.member_name_for("database") not in away
 

@@ -66,6 +66,7 @@ PROCESS_ENDS = (
     *ends_of("valkey-server.service", "valkey"),
     *ends_of("valkey-sentinel.service", "valkey"),
     *ends_of("haproxy.service", "keepalived"),
+    *ends_of("tlsproxy.service", "keepalived"),
     *ends_of("etcd.service", "etcd"),
     *ends_of("patroni.service", "postgres", "main"),
 )

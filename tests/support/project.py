@@ -48,6 +48,11 @@ SAID_OUTSIDE = {
     # And a live import, which also looks for the program on the old server.
     *((f"src/holdfast/components/importer/{path}", "rsync") for path in ("build.py", "service/folders.py")),
     *((f"src/holdfast/moving/{path}", "rsync") for path in ("old_server_check.py", "service/survey.py")),
+    # The TLS proxy is a second process of the same program, which must start before the routers.
+    *(
+        (f"src/holdfast/components/tlsproxy/{path}", "haproxy")
+        for path in ("build.py", "templates/listening.lua.j2", "templates/proxy.service.j2")
+    ),
     # What HAProxy calls the service that tells its own metrics.
     ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
 }

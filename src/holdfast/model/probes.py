@@ -75,6 +75,7 @@ class Reading:
     - ``is_full_copy``: whether the member is receiving a full copy of its data, which may take hours and may pause
       for minutes.
     - ``restart_waits_s``: for each running activity, such as a job, how long a restart waits for it to end.
+    - ``restart_counts``: for each program that is restarted when it exits, such as a worker, how often that happened.
     - ``available``: False if this host has nothing to examine. Gates do not wait for such a reading, but it does not
       count as healthy either.
     - ``timed_out``: whether a probe timed out. The member may then have a role, a fact or a running job that this
@@ -98,6 +99,7 @@ class Reading:
     minor_failed_units: tuple[str, ...] = ()
     progress: Progress | None = None
     has_cause: bool = False
+    restart_counts: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def gate_progress(self) -> Progress | None:
@@ -256,4 +258,6 @@ def merge_readings(readings: tuple[Reading, ...]) -> Reading:
     warnings = by_code(warning for reading in readings for warning in reading.warnings.items())
     waits = {activity: seconds for reading in readings for activity, seconds in reading.restart_waits_s.items()}
     timed_out = any(reading.timed_out for reading in readings)
-    return replace(most_severe, role=role, facts=facts, warnings=warnings, restart_waits_s=waits, timed_out=timed_out)
+    counts = {program: count for reading in readings for program, count in reading.restart_counts.items()}
+    merged = replace(most_severe, role=role, facts=facts, warnings=warnings, timed_out=timed_out)
+    return replace(merged, restart_waits_s=waits, restart_counts=counts)

@@ -123,8 +123,20 @@ class HttpTerms(Terms):
 
 
 @dataclass(frozen=True, slots=True)
+class TlsProxyTerms(Terms):
+    """The encrypted way to a server on the proxy's host: to the one that offers the kind ``target`` for its layer.
+
+    The proxy presents its host's certificate. While the server refuses connections, the handshake fails. On an older
+    connection, the proxy answers 425. The server's own 425 gets another status, and the header X-Holdfast-Too-Early.
+    """
+
+    kind: ClassVar[str] = "tls-proxy"
+    target: str
+
+
+@dataclass(frozen=True, slots=True)
 class BalancerTerms(Terms):
-    """The load balancer on every edge host, which picks an application server for each request.
+    """The load balancer on every edge host, which picks an application server for each request. Its port speaks TLS.
 
     - ``sockets``: the path prefix of the Unix sockets to which the edge on the same host connects.
     - ``rollout_flag_file``: the path of a file that exists while application servers are being changed one by one.

@@ -65,8 +65,18 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
             await _remove_obsolete(ctx, own_removals)
 
     await apply_separately(ctx, plan, separate_names, apply_one)
+    # Once for all hosts and applications, so that these waits do not add up.
+    await gate.wait_until_stable(ctx, _started_applications(ctx, plan))
     other_removals = [change for change in removals if change.member.component not in separate_names]
     await _remove_obsolete(ctx, other_removals, design=ctx.design.digest, design_version=__version__)
+
+
+def _started_applications(ctx: RunContext, plan: Plan) -> list[Member]:
+    """Return the members of applications that a plan starts or restarts."""
+    changes = (change for change in plan.changes if change.action != "-")
+    started = {change.member for change in changes if _interrupts([change]) or change.key.startswith("unit:")}
+    names = (name for name, component in ctx.design.components.items() if component.kind == "app")
+    return [member for member in ctx.reachable_members(*names) if member in started]
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:

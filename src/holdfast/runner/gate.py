@@ -31,6 +31,8 @@ TIMEOUT_S = 180.0
 RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
 # The pause between polls. Most members are back quickly, so FAST_PAUSE_S applies during the first FAST_POLLING_S.
 PAUSE_S, FAST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
+# How long workers must keep running before an apply succeeds. The longer time applies after one has exited.
+STABLE_S, STABLE_AFTER_EXIT_S = 5.0, 15.0
 # If a member stays unhealthy, the end of its journal is shown, and a longer part is searched for an error.
 SHOWN_LINES, SEARCHED_LINES, MAX_LINE_LENGTH = 12, 1000, 500
 JOURNAL_TIMEOUT_S = 30.0
@@ -150,6 +152,24 @@ async def needs_steps(ctx: RunContext, member: Member) -> bool:
     return awaits_apply((await wait_for(ctx, (member,), recovering_members))[member])
 
 
+async def wait_until_stable(ctx: RunContext, members: Iterable[Member]) -> None:
+    """Wait until the members' workers have kept running for some seconds. Raises GateError.
+
+    A worker answers no health check, so one that exits soon after each start looks healthy in between.
+    """
+    last_changes: dict[Member, tuple[Mapping[str, int], float]] = {}
+
+    def is_stable(member: Member, reading: Reading) -> bool:
+        counts, since_s = last_changes.get(member, ({}, 0.0))
+        if reading.state is not State.OK or reading.restart_counts != counts:
+            last_changes[member] = (reading.restart_counts, time.monotonic())
+            return False
+        stable_s = STABLE_AFTER_EXIT_S if any(counts.values()) else STABLE_S
+        return not counts or time.monotonic() - since_s >= min(stable_s, ctx.gate_timeout_s / 2)
+
+    await wait_for(ctx, members, lambda readings: tuple(m for m in readings if not is_stable(m, readings[m])))
+
+
 async def wait_until_idle(ctx: RunContext, member: Member) -> None:
     """Wait until a member's running jobs have finished or timed out, because a restart would interrupt them."""
     started_s, last_summary = time.monotonic(), ""
@@ -225,6 +245,9 @@ def _describe_pending(pending: Mapping[Member, Reading]) -> str:
 def _describe_reading(reading: Reading) -> str:
     if reading.reason:
         return reading.reason
+    if counts := reading.restart_counts:
+        exits = [f"{program} has exited {count} times" for program, count in counts.items() if count]
+        return ", ".join(exits) or "its workers must keep running"
     return f"its role is {reading.role}" if reading.role else str(reading.state)
 
 

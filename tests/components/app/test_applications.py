@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.app.readings import read_page
+from holdfast.components.tlsproxy.build import ports_by_application
 from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.drills.clients.endpoints import applications
@@ -120,7 +121,7 @@ def test_a_server_is_drained_for_one_application_only() -> None:
     found = drain(made.contexts[Member("haproxy", "c")], Member("news", "b"))
     assert found
     assert (found.drain_argv[2], found.undrain_argv[2]) == ("news.b", "news.b")
-    assert found.drain_argv[3] == f"10.5.0.2:{made.declarations[Member('news', 'b')].offers[0].port}"
+    assert found.drain_argv[3] == f"10.5.0.2:{ports_by_application(made.spec)['news']}"
 
 
 @pytest.mark.parametrize(

@@ -27,9 +27,9 @@ def balancer(made: Design, host: str = "a") -> str:
 def test_the_balancer_knows_every_server_and_decides_anew_for_each_request() -> None:
     made = design()
     farm = balancer(made).partition("\nbackend web_app\n")[2].partition("\nbackend")[0]
-    servers = re.findall(r"    server (\w) 10\.5\.0\.(\d):(\d+) track host_\1/\1 ", farm)
+    servers = re.findall(r"    server (\w) 10\.5\.0\.(\d):(\d+) ssl .* verifyhost \1 track host_\1/\1 ", farm)
     assert balancer(made).count(":7902 check ") == 3, "a host is asked once, for all its applications"
-    assert servers == [("a", "1", "8000"), ("b", "2", "8000"), ("c", "3", "8000")]
+    assert servers == [("a", "1", "62810"), ("b", "2", "62810"), ("c", "3", "62810")]
     assert "balance random(2)\n" in farm
     front = file(made, "nginx@a", "/etc/nginx/nginx.conf")
     assert front.count("server unix:/run/haproxy/web-any.sock") == 2, "what was lost is asked a second time"
@@ -54,7 +54,7 @@ def test_only_the_edge_may_say_who_a_visitor_is() -> None:
     rules = file(design(), "firewall@a", "/etc/holdfast/outgoing.nft")
     for destination in ("ip daddr", "oif lo"):
         users = re.findall(f"{destination} .* skuid != (.*?) counter", rules)
-        assert users == ['{ 0, "haproxy" }', '{ 0, "www-data" }']
+        assert set(users) - {"{ 0 }"} == {'{ 0, "haproxy" }', '{ 0, "www-data" }'}
 
 
 def test_a_drain_names_host_and_address() -> None:
@@ -63,7 +63,7 @@ def test_a_drain_names_host_and_address() -> None:
     assert drain
     found = drain(made.contexts[Member("haproxy", "c")], Member("app", "b"))
     assert found
-    assert found.drain_argv[1:] == ("out", "b", "10.5.0.2:8000")
+    assert found.drain_argv[1:] == ("out", "b", "10.5.0.2:62810")
     assert found.undrain_argv[1:] == ("back", "b")
 
 

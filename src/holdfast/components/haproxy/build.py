@@ -11,6 +11,7 @@ from itertools import combinations
 from holdfast.components.haproxy import modes, relays, services, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
+from holdfast.model.headers import HEADER_SPELLINGS
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
 from holdfast.model.services import LocalServiceTerms
@@ -185,6 +186,7 @@ def can_drain(context: Context) -> bool:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host's router."""
     is_edge = web.is_edge(context.spec, context.host)
+    has_metrics = bool(context.spec.of_kind("metrics"))
     leave_program = web.LEAVE_PROGRAM if is_edge else ""
     drop_in = render(
         __package__, "haproxy.service.j2", run=web.RUN_DIR, inside=web.CHROOT_RUN_DIR, leave=leave_program
@@ -196,7 +198,8 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("curl"),
         Directory(TLS_DIR, mode=0o700),
         _tls_file("ca.crt", value_mark("pki/ca.crt")),
-        *(_metrics_tls_files(context.host.name) if context.spec.of_kind("metrics") else ()),
+        *((_certificate_file(context.host),) if is_edge or has_metrics else ()),
+        *((_tls_file("clients.crt", value_mark("pki/ca/metrics.crt")),) if has_metrics else ()),
         File(SESSIONS_PROGRAM, _render_sessions_lua(context), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_lua_file(context),) if context.spec.of_kind("edge") else ()),
         *((_services_lua_file(),) if services.used_services(context.spec, context.host.name) else ()),
@@ -236,10 +239,10 @@ def _tls_file(name: str, content: str, *, is_secret: bool = False) -> File:
     return File(f"{TLS_DIR}/{name}", content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=is_secret)
 
 
-def _metrics_tls_files(host: str) -> tuple[File, ...]:
-    """Return the certificate of the metrics endpoint, and the CA of its clients. Health checks need neither."""
-    pem = f"{value_mark(f'pki/host/{host}.crt')}\n{value_mark(f'pki/host/{host}.key')}\n"
-    return _tls_file("host.pem", pem, is_secret=True), _tls_file("clients.crt", value_mark("pki/ca/metrics.crt"))
+def _certificate_file(host: Host) -> File:
+    """Return the certificate for the metrics endpoint, and for the requests of other edge hosts."""
+    pem = f"{value_mark(f'pki/host/{host.name}.crt')}\n{value_mark(f'pki/host/{host.name}.key')}\n"
+    return _tls_file("host.pem", pem, is_secret=True)
 
 
 def _render_sessions_lua(context: Context) -> str:
@@ -258,6 +261,7 @@ def _render(context: Context, template: str, **values: object) -> str:
         __package__,
         template,
         is_edge=is_edge,
+        tls=TLS_DIR,
         web_connections=MAX_WEB_CONNECTIONS if is_edge else 0,
         health_port=web.HEALTH_PORT,
         sockets=web.SOCKETS,
@@ -288,7 +292,6 @@ def _render_configuration(context: Context) -> str:
     return _render(
         context,
         "haproxy.cfg.j2",
-        tls=TLS_DIR,
         sessions_program=SESSIONS_PROGRAM,
         servers_program=SERVERS_PROGRAM,
         modes_program=MODES_PROGRAM,
@@ -300,7 +303,7 @@ def _render_configuration(context: Context) -> str:
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
         databases=list(routed_databases(context)),
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
-        header_spellings=web.HEADER_SPELLINGS,
+        header_spellings=HEADER_SPELLINGS,
         web=_render_web_configuration(context) if context.spec.of_kind("edge") else "",
     )
 

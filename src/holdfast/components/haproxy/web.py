@@ -7,7 +7,7 @@ from holdfast.model.component import Binding, Context, Declaration, Drain, Need,
 from holdfast.model.member import Member
 from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Host, Spec
-from holdfast.model.terms import BalancerTerms, HttpTerms
+from holdfast.model.terms import BalancerTerms, HttpTerms, TlsProxyTerms
 
 # The port on which a host reports the health of its applications.
 HEALTH_PORT = 7902
@@ -28,13 +28,6 @@ DRAINED_DIR = f"{RUN_DIR}/drained"
 CHANGING_FLAG = f"{RUN_DIR}/changing"
 # Sends the command in $0 to the balancer. A failure is ignored, because a stopped balancer needs no draining.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
-# Some programs recognise these headers only as spelled here. By default the balancer lowercases all header names.
-HEADER_SPELLINGS = (
-    *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
-    *("Origin", "Referer", "Sec-Fetch-Dest", "Sec-Fetch-Mode", "Sec-Fetch-Site", "Upgrade", "User-Agent"),
-    *("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X-Request-ID"),
-    *("Cache-Control", "Content-Disposition", "Location", "Set-Cookie", "WWW-Authenticate"),
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +37,7 @@ class Application:
     - ``health``, ``health_host``: the path and the Host header of its health check.
     - ``servers``: its servers, by the names that `servers_by_name` gives them.
     - ``local_server``: its server on this host, or None.
+    - ``tls_port``: the port that leads to each of its servers through TLS; 0 if requests are not encrypted.
     - ``is_single``: whether only one of its servers runs at a time.
     """
 
@@ -52,6 +46,7 @@ class Application:
     health_host: str
     servers: dict[str, Binding[HttpTerms]]
     local_server: Binding[HttpTerms] | None
+    tls_port: int
     is_single: bool
 
 
@@ -73,11 +68,13 @@ def declare(spec: Spec, host: Host) -> Declaration:
     if not spec.of_kind("edge"):
         return Declaration()
     peers = (Peer(HEALTH_PORT, "application health checks"),)
+    # The TLS proxies start first, so that all of them listen before any balancer uses them.
     if not is_edge(spec, host):
-        return Declaration(needs=(Need("http", scope="here", starts_first=False, optional=True),), peers=peers)
+        local_servers = Need("http", scope="here", starts_first=False, optional=True)
+        return Declaration(needs=(local_servers, Need("tls-proxy", scope="here", optional=True)), peers=peers)
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.
     offer = Offer(BalancerTerms(SOCKETS, CHANGING_FLAG, modes.MODES_DIR), WEB_PORT, unauthenticated=True)
-    needs = (Need("http", starts_first=False),)
+    needs = (Need("http", starts_first=False), Need("tls-proxy", optional=True))
     maintenance_peer = Peer(modes.PORT, "maintenance switches", between_sites=True)
     return Declaration((offer,), needs, (*peers, maintenance_peer), identities=(modes.TLS_IDENTITY,))
 
@@ -103,7 +100,14 @@ def _application(context: Context, app: str) -> Application:
     local_server = next((server for server in servers.values() if server.host == context.host), None)
     terms = (local_server or next(iter(servers.values()))).offer.terms
     health, health_host = escape_marks(terms.health), escape_marks(terms.health_host)
-    return Application(app, health, health_host, servers, local_server, terms.is_single)
+    return Application(app, health, health_host, servers, local_server, _tls_port(context, app), terms.is_single)
+
+
+def _tls_port(context: Context, app: str) -> int:
+    offers = (
+        proxy.offer for proxy in context.bindings_of(TlsProxyTerms) if context.spec.edge.app_tls
+    )
+    return next((offer.port for offer in offers if (offer.layer, offer.terms.target) == (app, HttpTerms.kind)), 0)
 
 
 def drain(context: Context, server: Member) -> Drain | None:
@@ -113,7 +117,8 @@ def drain(context: Context, server: Member) -> Drain | None:
     """
     for name, binding in servers_by_name(context).items():
         if binding.server == server and is_edge(context.spec, context.host):
-            address = f"{binding.host.address}:{binding.offer.port}"
+            port = _tls_port(context, server.component) or binding.offer.port
+            address = f"{binding.host.address}:{port}"
             return Drain((DRAIN_PROGRAM, "out", name, address), (DRAIN_PROGRAM, "back", name), settle_s=0)
     return None
 

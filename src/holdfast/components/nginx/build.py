@@ -29,7 +29,15 @@ from holdfast.model.parts import (
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.staging import VISITOR_USER, StagingTerms
 from holdfast.model.templates import render
-from holdfast.model.terms import BalancerTerms, EdgeTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
+from holdfast.model.terms import (
+    BalancerTerms,
+    EdgeTerms,
+    HttpTerms,
+    LogFileTerms,
+    PublicCertificateTerms,
+    Terms,
+    TlsProxyTerms,
+)
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 
 UNIT, USER = "nginx.service", "www-data"
@@ -55,6 +63,8 @@ LOCAL_NAME = "edge.holdfast.internal"
 # The port of a local server that answers every request with 404. It is the upstream for requests in which another
 # edge host asks for a cached asset. On a 404, nginx serves its cached copy, even a stale one.
 NOT_FOUND_PORT = 7903
+# The port of a local server that encrypts requests for the balancers of other hosts, and the CA that verifies those.
+OTHER_BALANCERS_PORT, CLUSTER_CA = 7910, "/etc/nginx/tls/cluster-ca.crt"
 # The access log has one JSON object per line.
 ACCESS_LOG = LogFileTerms(
     name="http",
@@ -99,6 +109,12 @@ _render = partial(
 )
 
 
+class DetourTerms(Terms):
+    """The edge's encrypted way to the balancers of other hosts, for the time that its own balancer is down."""
+
+    kind = "detour"
+
+
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
     # `EdgeTerms` tell other components how to check the public port. They also name the unit, so that those
@@ -109,12 +125,16 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
         # nginx need not wait for an application: it answers 502 until one is up.
         Need("http", starts_first=False, connects=False),
         Need("balancer", starts_first=False),
+        Need(DetourTerms.kind, scope="here"),
         Need("public-certificate", optional=True, connects=False),
         *((Need("staging", starts_first=False, optional=True),) if spec.stagings else ()),
+        *(Need("tls-proxy", name, optional=True) for name in spec.stagings),
     )
     offers = (*public_offers, Offer(ACCESS_LOG, NOT_FOUND_PORT))
+    # Balancers trust what arrives through this port, so only nginx may use it.
+    detour = Offer(DetourTerms(), OTHER_BALANCERS_PORT, unauthenticated=True)
     admissions = listeners.admissions(NginxOptions.of(layer))
-    declaration = Declaration(offers, needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
+    declaration = Declaration((*offers, detour), needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
     return with_relay(declaration) if spec.sites else declaration
 
 
@@ -136,6 +156,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_build_log_rotation(),
         *_build_certificate(context),
         *_build_relay_identity(context),
+        _file_with_reload(CLUSTER_CA, value_mark("pki/ca.crt")),
         Directory(FOLDER),
         *map(_build_staging_password, context.bindings_of(StagingTerms)),
         *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
@@ -208,6 +229,9 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "routes": routes(context),
         "default_app": default_app,
         "staging_copies": context.bindings_of(StagingTerms),
+        "staging_tls_ports": _staging_tls_ports(context),
+        "cluster_ca": CLUSTER_CA,
+        "other_balancers_port": OTHER_BALANCERS_PORT,
         "htpasswd_prefix": HTPASSWD_PREFIX,
         "not_found_port": NOT_FOUND_PORT,
         "hosts": sorted({app.host.name for app in applications}),
@@ -232,6 +256,15 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "relay": relay_of(context),
         "worker_shutdown_s": WORKER_SHUTDOWN_S,
         **_certificate_values(context),
+    }
+
+
+def _staging_tls_ports(context: Context) -> dict[str, int]:
+    """Return, by domain, the port that leads through TLS to a staging copy on another host."""
+    return {
+        context.spec.stagings[proxy.offer.layer].domain: proxy.offer.port
+        for proxy in context.bindings_of(TlsProxyTerms)
+        if proxy.offer.terms.target == StagingTerms.kind and proxy.host != context.host
     }
 
 
