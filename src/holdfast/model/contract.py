@@ -153,6 +153,7 @@ class Releases:
     - ``host_command``: wraps a command whose program is installed on the host, so that it works on the member's
       files. It is needed if the member cannot see the host's programs, as in a container.
     - ``weaknesses``: findings in the files of the directory.
+    - ``refusals``: the reasons not to deploy the layer with those files.
     - ``purge_cache``: the command that deletes the pages cached by the previous release; () for none.
     """
 
@@ -162,6 +163,7 @@ class Releases:
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     host_command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
+    refusals: Callable[[Spec, Layer, Tree], Iterable[Problem]] = lambda _spec, _layer, _tree: ()
     purge_cache: Callable[[Layer], tuple[str, ...]] = lambda _layer: ()
 
 

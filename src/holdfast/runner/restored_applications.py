@@ -17,9 +17,9 @@ from holdfast.model.caches import CacheOptions
 from holdfast.model.member import Member
 from holdfast.model.parts import Unit
 from holdfast.model.restore import RecoveryTarget
-from holdfast.model.task import Task
 from holdfast.model.spec import Layer
 from holdfast.model.sql import SqlTerms
+from holdfast.model.task import Task
 from holdfast.model.terms import CacheShardTerms, CacheTerms
 from holdfast.runner import gate
 from holdfast.runner.context import RunContext

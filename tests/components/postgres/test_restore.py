@@ -1,19 +1,18 @@
 """Back to an earlier moment: which one is meant, who may start meanwhile, and in which order."""
 
 import json
+import os
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta, timezone
-import os
 from functools import partial
 from pathlib import Path
-from holdfast.components.postgres.service import lineage
 from typing import Any
 
 import pytest
 
 from holdfast.cli.common import parse_time
 from holdfast.components.postgres.operations import read_recovery_targets
-from holdfast.components.postgres.service import recovery_target, start
+from holdfast.components.postgres.service import lineage, recovery_target, start
 from holdfast.components.postgres.service.partial_restore import resolve_table_name
 from holdfast.components.postgres.service.restore_note import RestoreRecord
 from holdfast.host import records

@@ -8,7 +8,8 @@ from holdfast.components.postgres.guarantees import guarantees
 from holdfast.components.postgres.inspection import inspections
 from holdfast.components.postgres.names import own_names
 from holdfast.components.postgres.operations import (
-    has_database, reason_to_restart_leader_first,
+    has_database,
+    reason_to_restart_leader_first,
     rebuild,
     restore,
     search,
