@@ -6,7 +6,6 @@ are measured before and after each apply. One visitor sends one request after th
 
 import argparse
 import json
-import os
 import secrets
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -172,7 +171,7 @@ def section() -> str:
     return (
         "`python -m benchmarks.defaults`: the sample shop on three servers, before and after each default is applied.\n"
         "One visitor sends one request after the other. Times are medians. The processor time of a request is that\n"
-        f"of all servers, less what they use at rest. The computer's load average was {os.getloadavg()[1]:.0f}.\n\n"
+        "of all servers, less what they use at rest.\n\n"
         f"{page.table(head, rows)}"
     )
 

@@ -176,7 +176,7 @@ class HostEntry(Section):
     )
     host_key: Fingerprint | None = Field(
         default=None,
-        description="Fingerprint of its Ed25519 SSH host key: `SHA256:…`. By default the first apply records the key.",
+        description="Fingerprint of its Ed25519 SSH host key: `SHA256:…`. By default the first apply records it.",
     )
     zone: Zone | None = Field(
         default=None,

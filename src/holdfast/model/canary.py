@@ -32,7 +32,7 @@ class Canary:
 
     @property
     def problem(self) -> str:
-        """Why `holdfast backup check` fails; "" if the backups are protected, or the cluster file accepts the risk."""
+        """Why `holdfast backup check` fails; "" if the backups are protected, or the risk is accepted."""
         if self.accepted or self.verdict is Verdict.PROTECTED:
             return ""
         remedy = "protect it, or accept that with `deletable: true` among its options"

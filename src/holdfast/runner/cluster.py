@@ -46,7 +46,7 @@ from holdfast.runner.host_keys import record_host_keys
 from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
 from holdfast.runner.mail import find_mail_left_behind
-from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart, refuse_takeovers
+from holdfast.runner.operation import Action, MatchRelease, Operation, Patch, Restart, refuse_takeovers
 from holdfast.runner.plan import HostState, Plan, describe_stale_plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
@@ -249,6 +249,9 @@ class Cluster:
                             await post_restore.match_release(ctx, step)
                         case Patch():
                             await patching.carry_out(ctx, step, self.connect)
+                        case Action():
+                            ctx.report(step.description)
+                            await step.run(ctx)
                         case _:
                             await remote_tasks.carry_out(ctx, step)
                 if any(isinstance(step, Plan) for step in operation.steps):

@@ -17,7 +17,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.gate import is_leader, members_in_roles, refuse_unknown_leader
 from holdfast.runner.plan import Plan
 
-NO_BACKUPS = "this cluster has no backups: add `backup: {}` under `layers`, and apply"
+NO_BACKUPS = "this cluster has no backups: write `backup: {}` under `layers`, and apply"
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,7 +33,7 @@ EMPTY_TIMEOUT_S = 600.0
 
 @dataclass(frozen=True, slots=True)
 class RestoredApplications:
-    """The ``applications`` whose data the component ``database`` restores, and their ``caches``; all are components."""
+    """The ``applications`` whose data the component ``database`` restores, and their ``caches``, as components."""
 
     design: Design
     database: str
@@ -46,7 +46,11 @@ class RestoredApplications:
         return f"/var/lib/holdfast/restoring-{self.database}"
 
     def surround(
-        self, release_steps: tuple[MatchRelease, ...], target: RecoveryTarget, tasks: tuple[Task, ...], is_pending: bool
+        self,
+        release_steps: tuple[MatchRelease, ...],
+        target: RecoveryTarget,
+        tasks: tuple[Task, ...],
+        is_pending: bool,
     ) -> tuple[OperationStep, ...]:
         """Return the ``tasks`` of a restore with the steps for the applications. Raises RunError.
 
@@ -58,8 +62,8 @@ class RestoredApplications:
             # An unfinished restore is cancelled, and the caches fit the data that comes back.
             return (*tasks, self._start_step())
         preparation = tuple(takewhile(lambda task: task.only_prepares, tasks))
-        replacement = (self._stop_step(), *tasks[len(preparation) :], self._empty_step())
-        return (*preparation, *replacement, *release_steps, self._start_step())
+        replacement = tasks[len(preparation) :]
+        return (*preparation, self._stop_step(), *replacement, self._empty_step(), *release_steps, self._start_step())
 
     def _stop_step(self) -> Action:
         description = f"{self._list_layers(self.applications)}: web servers, workers and jobs stop"
@@ -72,9 +76,9 @@ class RestoredApplications:
         for name, options in choices.items():
             if not options.on_restore and not options.is_disposable:
                 raise RunError(
-                    f"layers.{self._layer(name).name_in_file} evicts nothing, so it may hold data that exists nowhere "
-                    "else; nothing was changed. Add `on_restore: empty` to it if it holds jobs or logins, which would "
-                    "refer to rows that are gone. Otherwise add `on_restore: keep`. No apply is needed"
+                    f"layers.{self._layer(name).name_in_file} evicts nothing, so it may hold data that exists "
+                    "nowhere else; nothing was changed. Add `on_restore: empty` to it if it holds jobs or logins, "
+                    "which would refer to rows that are gone. Otherwise add `on_restore: keep`. No apply is needed"
                 )
         kept = tuple(name for name, options in choices.items() if options.on_restore == "keep")
         emptied = tuple(name for name in self.caches if name not in kept)
@@ -92,7 +96,8 @@ class RestoredApplications:
 
     async def are_held(self, fleet: Fleet) -> bool:
         """Return whether an interrupted restore has stopped the applications, and not started them again."""
-        tests = (fleet.wires[host].run(("test", "-e", self.marker), timeout_s=TIMEOUT_S) for host in self._hosts(fleet))
+        argv = ("test", "-e", self.marker)
+        tests = (fleet.wires[host].run(argv, timeout_s=TIMEOUT_S) for host in self._hosts(fleet))
         return any(not output.exit_code for output in await asyncio.gather(*tests))
 
     async def start(self, fleet: Fleet) -> None:
@@ -120,7 +125,8 @@ class RestoredApplications:
             await _empty_component(ctx, name)
 
     def _hosts(self, fleet: Fleet) -> set[str]:
-        return {member.host for name in self.applications for member in self.design.members_of(name)} & set(fleet.wires)
+        members = (member for name in self.applications for member in self.design.members_of(name))
+        return {member.host for member in members if member.host in fleet.wires}
 
     def _layer(self, component: str) -> Layer:
         return self.design.context_of(component).layer

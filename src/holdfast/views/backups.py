@@ -29,7 +29,7 @@ def backups_lines(repositories: Sequence[BackupListing], canaries: Sequence[Cana
     A canary records whether a server's credentials were able to delete a test file in an off-site storage.
     """
     if not repositories:
-        yield make_line(("✖ there are no backups", "bold red"), ": add `backup: {}` under `layers`")
+        yield make_line(("✖ there are no backups", "bold red"), ": write `backup: {}` under `layers`")
         return
     repos_by_database = group_by_key((repo.database, repo) for repo in repositories)
     for index, (database, repos) in enumerate(repos_by_database.items()):

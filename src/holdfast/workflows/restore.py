@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 
 from holdfast.design.design import Design
 from holdfast.model.backup import BackupListing
@@ -28,11 +29,13 @@ from holdfast.runner.operation import (
     refuse_changed_leader,
 )
 from holdfast.runner.restore_releases import KEEP_RELEASE_FLAG, release_steps
+from holdfast.runner.restored_applications import find_applications
 from holdfast.views.changes import step_lines
 from holdfast.views.terminal import say, show
 from holdfast.wire.ssh import format_ssh_command
 from holdfast.workflows.changes import confirm_changes, perform, show_and_perform
 from holdfast.workflows.clusters import address_of, find_leader_hosts, refuse_during_live_import
+from holdfast.workflows.held_applications import are_held, find_replaced_applications, released_on_failure
 from holdfast.workflows.stopping import STOP_NOTICE, application_stopped, has_sqlite
 
 
@@ -123,14 +126,16 @@ def _restore_database_layer(cluster: Cluster, options: RestoreOptions, yes: bool
     has_leader = bool(find_leader_hosts(design, layer, readings))
     if has_leader and not (options.without_undo or targets[0].restore_started_at):
         refuse_irreversible(repositories)
-    release_match_steps = release_steps(cluster, engine, targets[-1].at, options.keep_release)
+    applications = find_applications(design, engine)
+    surround = partial(applications.surround, release_steps(cluster, engine, targets[-1].at, options.keep_release))
+    is_held = are_held(cluster, applications)
     targets = tuple(replace(target, without_undo=options.without_undo) for target in targets)
     target, operation = plan_restore(
-        design, engine, options.command, targets, readings, cluster.excluded_hosts, release_match_steps
+        design, engine, options.command, targets, readings, cluster.excluded_hosts, surround, is_held
     )
     if get_guarantees := design.components[engine].rules.guarantees:
         engine_guarantees = get_guarantees(design.spec, design.context_of(engine).layer)
-        for limitation in engine_guarantees.describe_missing(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
+        for limitation in engine_guarantees.describe_missing(Feature.EXACT_RESTORE):
             say(limitation)
     say(describe_consequence(target, layer))
     show(step_lines(*operation.steps))
@@ -138,7 +143,9 @@ def _restore_database_layer(cluster: Cluster, options: RestoreOptions, yes: bool
     if not target.restore_started_at:
         # Finding the target and waiting for confirmation may have taken minutes, so the leader may have changed.
         refuse_changed_leader(design, engine, readings, asyncio.run(cluster.observe(design.members_of(engine))))
-    perform(cluster, operation, yes=True)
+    finished_restore = targets[0] if target != targets[0] else None
+    with released_on_failure(cluster, applications, options.target_spec, finished_restore):
+        perform(cluster, operation, yes=True)
     undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
     say(f"done: {layer} is restored. To undo this: {undo_command}. Next: holdfast status")
 
@@ -210,14 +217,21 @@ def _restore_part(
 ) -> None:
     """Restore one database or one table."""
     engine = cluster.design.member_name_for(options.layer)
-    # The application keeps its release when a table is restored. When a whole database is restored, the application
-    # may have to go back to the release that matches the data.
-    release_match_steps = () if options.table else release_steps(cluster, engine, None, options.keep_release)
     refuse_unfinished_restore(target)
     part = (options.database, options.table) if options.table else (options.database,)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"recovery target: {describe_recovery_target(target)}")
-    show_and_perform(cluster, Operation(options.command, (task, *release_match_steps)), yes)
+    if options.table:
+        # The application keeps its release and its cache, because the rest of its data stays.
+        show_and_perform(cluster, Operation(options.command, (task,)), yes)
+        return
+    applications = find_replaced_applications(cluster, engine, options.database, readings)
+    release_match_steps = release_steps(cluster, engine, None, options.keep_release)
+    operation = Operation(options.command, applications.surround(release_match_steps, target, (task,), True))
+    show(step_lines(*operation.steps))
+    confirm_changes(cluster, yes)
+    with released_on_failure(cluster, applications):
+        perform(cluster, operation, yes=True)
 
 
 def refuse_unfinished_restore(target: RecoveryTarget) -> None:

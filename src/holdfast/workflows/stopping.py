@@ -5,17 +5,19 @@ uses SQLite, it would also delete a restored write-ahead log on exit.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 
+from holdfast.design.design import Design
 from holdfast.host import sqlite_copies
 from holdfast.model.errors import KnownError
-from holdfast.model.parts import Unit
 from holdfast.model.programs import module_source
 from holdfast.moving.uploads import UploadFolder
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import UnreachableError
+from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import Operation, Restart
+from holdfast.runner.restored_applications import start_units, stop_units
 from holdfast.views.terminal import say
 from holdfast.workflows.changes import perform
 
@@ -48,38 +50,23 @@ def application_stopped(cluster: Cluster, component: str, command: str) -> Itera
     started again. After an interruption it stays stopped, because a server may still be replacing files.
     Raises RunError.
     """
-    # Run each unit's `verify` command before stopping anything. It fails if a restart would erase files.
-    asyncio.run(_run_for_units(cluster, component, command, lambda unit: unit.verify))
     say(f"stopping {component}; if this command is interrupted, run it again to restart the application")
     try:
-        asyncio.run(_run_for_units(cluster, component, command, lambda unit: ("systemctl", "stop", unit.name)))
+        asyncio.run(_run_locked(cluster, component, command, stop_units))
         yield
     except KnownError:
         # The application must not start while a server is still replacing files for `command`. During that time the
         # lock is refused to all other commands, so request it under a different command name.
         with suppress(KnownError):
-            asyncio.run(_run_for_units(cluster, component, f"restart {component}", _start_argv))
+            asyncio.run(_run_locked(cluster, component, f"restart {component}", start_units))
         raise
     perform(cluster, Operation(command, (Restart(component),)), yes=True)
 
 
-def _start_argv(unit: Unit) -> tuple[str, ...]:
-    return ("systemctl", "start", "--no-block", unit.name)
-
-
-async def _run_for_units(
-    cluster: Cluster, component: str, command: str, make_argv: Callable[[Unit], tuple[str, ...]]
+async def _run_locked(
+    cluster: Cluster, component: str, command: str, act: Callable[[Design, Fleet, tuple[str, ...]], Awaitable[None]]
 ) -> None:
-    """Run ``make_argv(unit)``, unless it is empty, for each running systemd unit of a component, all in parallel."""
-    design = cluster.design
     async with cluster.hold_lock(command) as fleet:
         if fleet.unreachable:
             raise UnreachableError("; ".join(fleet.unreachable.values()) + "; see --without")
-        calls = [
-            fleet.run(member.host, make_argv(part), part.timeout_s)
-            for member in design.members_of(component)
-            for part in design.parts[member]
-            if member.host in fleet.wires
-            if isinstance(part, Unit) and part.running and make_argv(part)
-        ]
-        await asyncio.gather(*calls)
+        await act(cluster.design, fleet, (component,))

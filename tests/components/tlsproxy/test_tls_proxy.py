@@ -50,7 +50,8 @@ def test_an_update_closes_no_port_in_use_and_starts_the_proxies_first():
 
 def test_there_is_no_proxy_where_nothing_could_be_read():
     layers = f"edge: {{}}, app: {{{APP}}}"
-    alone, tunnelled = build_spec(cluster_file(layers, "a")), replace(build_spec(cluster_file(layers)), wireguard=True)
+    alone = build_spec(cluster_file(layers, "a"))
+    tunnelled = replace(build_spec(cluster_file(layers)), wireguard=True)
     assert build.place(alone, alone.layers["app"]) == build.place(tunnelled, tunnelled.layers["app"]) == ()
 
 

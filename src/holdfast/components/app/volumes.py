@@ -112,4 +112,4 @@ def volume_weaknesses(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]
     """Yield the option, the harm and the remedy for each weakness of an application's volumes."""
     options = AppOptions.of(layer)
     if options.kept_volumes and not spec.of_kind("backup"):
-        yield "volumes", "these volumes have no backup", "add `backup: {}` under `layers`"
+        yield "volumes", "these volumes have no backup", "remove `backup: false`"

@@ -159,7 +159,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
 def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
     if options.files and not spec.of_kind("backup"):
-        yield "files", "these files have no backup", "add `backup: {}` under `layers`"
+        yield "files", "these files have no backup", "remove `backup: false`"
     for folder in options.files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", folder):
             harm = f"{folder} looks like a file, but would be created as a folder"

@@ -12,7 +12,7 @@ from holdfast.components.galera.service.layer_names import GaleraNames
 from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.live_import import Following
-from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
+from holdfast.model.sql import HttpCheck, Migrations, SqlLogin, SqlTerms
 from holdfast.model.templates import render
 
 # Matches the parameters that change the meaning of SQL statements.
@@ -59,6 +59,7 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
         import_account=names.tool_argv("import_account"),
         max_sessions=int(dynamic_parameters["max_connections"]),
         all_write=all_write,
+        migrations=Migrations("galera migrations", "python3-pymysql", watches_locks=False, replaces_file=True),
         standalone_program=_render_standalone_script(options),
     )
 

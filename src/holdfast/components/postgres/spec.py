@@ -13,7 +13,7 @@ from holdfast.components.postgres.parameter_risks import parameter_risks
 from holdfast.components.postgres.versions import VERSIONS
 from holdfast.model.component import Context
 from holdfast.model.debian import Debian
-from holdfast.model.finding import Finding
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.new_defaults import NewDefault
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.parameters import ParameterProblem, Scalar
@@ -80,6 +80,12 @@ class PostgresOptions(Options):
     )
     extensions: tuple[str, ...] = Field(
         default=(), description="Extensions that every database gets, named as in CREATE EXTENSION: vector, postgis."
+    )
+    collation: str | None = Field(
+        default=None,
+        pattern=r"^(C\.UTF-8|[a-z]{2,3}(-[A-Za-z0-9]{2,8})*(-u(-[a-z0-9]{2,8})+)?)$",
+        description="The sort order of new databases, as a locale of ICU such as `en-US`. By default text is sorted "
+        "by code point, and data that was sorted by language is imported only if you write `C.UTF-8`.",
     )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Further PostgreSQL parameters, by name; they override the defaults."
@@ -309,4 +315,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if durability_of(spec, layer) is Durability.PROTECTION and not _has_spare_replica(layer):
         message = "with `durability: protection` and no spare replica, losing any one database host stops all writes"
         yield Finding(message, ", ".join(layer.hosts), "add a database host, or set `durability: availability`")
+    if promises.durability is Durability.AVAILABILITY and _has_spare_replica(layer):
+        message = "with `durability: availability`, a leader without replicas acknowledges commits on one disk"
+        yield Finding(message, "promises", "remove `durability`", Severity.LOW)
     yield from parameter_risks(layer, options.parameters, options.extensions, options.version)

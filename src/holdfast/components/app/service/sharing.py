@@ -205,7 +205,7 @@ def main(verb: str, *arguments: str) -> None:
         for local_folder in paths:
             print_report(report_file(local_folder))
         return
-    action = {"check": partial(check, deadline=time.monotonic() + COMPARE_FOR_S), "merge": merge}[verb]
+    action = partial(check, deadline=time.monotonic() + COMPARE_FOR_S) if verb == "check" else merge
     for local_folder, shared_folder in zip(paths[::2], paths[1::2], strict=True):
         action(local_folder, shared_folder, flags)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-import pymysql
+import pymysql  # type: ignore[import-untyped]
 
 from holdfast.host import commands
 from holdfast.host.errors import HostError
@@ -23,7 +23,8 @@ from holdfast.host.errors import HostError
 TIMEOUT_S = 60
 NO_SUCH_TABLE = 1146
 CREATE_SQL = """CREATE TABLE IF NOT EXISTS holdfast_releases (
-    application VARCHAR(100), release_id VARCHAR(200), recorded_at DOUBLE NOT NULL, PRIMARY KEY (application, release_id)
+    application VARCHAR(100), release_id VARCHAR(200), recorded_at DOUBLE NOT NULL,
+    PRIMARY KEY (application, release_id)
 ) ENGINE = InnoDB CHARACTER SET ascii"""
 
 

@@ -34,15 +34,17 @@ def find_zeroed_page(data_dir: Path, session: Session) -> str:
         if suspects:
             write_dirty_pages(session)
             suspects = {path: left for path, pages in suspects.items() if (left := pages & list_zeroed_pages(path))}
-    descriptions = (f"page {min(pages)} of {path.relative_to(data_dir)} is zeroed" for path, pages in suspects.items())
-    return next(descriptions, "")
+    for path, pages in suspects.items():
+        return f"page {min(pages)} of {path.relative_to(data_dir)} is zeroed"
+    return ""
 
 
 def write_dirty_pages(session: Session) -> None:
     """Make the server write all pages that it has changed so far. Raises HostError."""
     # The server repeats the checkpoint until no client has written meanwhile. The timeout ends only that repetition.
+    statement = "SET STATEMENT max_statement_time = 1 FOR SET GLOBAL innodb_log_checkpoint_now = ON"
     try:
-        session.query("SET STATEMENT max_statement_time = 1 FOR SET GLOBAL innodb_log_checkpoint_now = ON", DATA_TIMEOUT_S)
+        session.query(statement, DATA_TIMEOUT_S)
     except SqlError as error:
         if error.code != _STATEMENT_TIMED_OUT:
             raise

@@ -52,7 +52,7 @@ def main(facts_path: str, target: str, *hosts: str) -> None:
     """Print the candidate restores as JSON. Raises HostError, DcsError."""
     facts = read_facts(facts_path)
     if not facts.archive_program:
-        raise HostError("this database has no backups: add `backup: {}` under `layers`, and apply")
+        raise HostError("this database has no backups: write `backup: {}` under `layers`, and apply")
     dcs = Dcs(facts)
     restores = list_restore_choices(facts, target, dcs.pending_restore(), dcs.past_restores(), hosts)
     print(json.dumps([restore.as_data() for restore in restores]))

@@ -1,4 +1,4 @@
-"""Backups of applications' files: making, verifying and listing them."""
+"""Backups of applications' files: making and verifying them."""
 
 import json
 import shutil
@@ -27,14 +27,13 @@ from .repository import (
     check_data,
     check_result,
     exists,
-    list_repositories,
     list_snapshots,
     parent_file,
     prepare,
     restic,
     run,
 )
-from .settings import Application, LocalCopy, Repository, read_settings, repositories_in_folder
+from .settings import Application, LocalCopy, Repository, read_settings
 from .sqlite_view import BackupView, consistent_view
 
 UNIT = "restic-upkeep.service"
@@ -77,7 +76,7 @@ def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
 def back_up_to(
     name: str, repositories: Sequence[Repository], *tags: str, lock_wait: str, overdue_after_s: float | None = None
 ) -> dict[str, HostError]:
-    """Back up an application to prepared repositories; return the failures.
+    """Back up an application to the locations of the prepared common ``repositories``; return the failures.
 
     Shared folders are usually backed up by one host only. If ``overdue_after_s`` is given, and that host has made no
     backup for that long, this host backs them up instead.
@@ -85,9 +84,12 @@ def back_up_to(
     application, failures = read_settings().applications[name], dict[str, HostError]()
     for repository in repositories:
         try:
-            back_up_one(application, read_settings().host, repository, lock_wait, (name, *tags))
+            destination = read_settings().destination_of(name, repository)
+            if destination != repository:
+                prepare(destination)
+            back_up_one(application, read_settings().host, destination, lock_wait, (name, *tags))
             if application.fallback_folders and overdue_after_s is not None:
-                back_up_as_fallback(name, repository, lock_wait, overdue_after_s)
+                back_up_as_fallback(name, destination, lock_wait, overdue_after_s)
         except HostError as error:
             failures[repository.label] = error
     return failures
@@ -299,7 +301,7 @@ def read_checks() -> dict[str, RestoreTest]:
 
 def verify_if_due() -> None:
     """Verify the repositories that this host maintains: once a week, and daily after a failure."""
-    for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
+    for repository in read_settings().all_repositories:
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.failure_reason else WEEK_S
         # Only a sample of an off-site repository is read. The sample's number changes only after a success, so a
@@ -348,27 +350,6 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
         elif snapshot.application not in signed_applications:
             backups.append(replace(snapshot, fault=""))
     return backups
-
-
-def list_backups(folder: str = "") -> list[dict[str, object]]:
-    """Return the backups of files in every repository. `inventory.py` on the operator's side explains the keys.
-
-    With ``folder``, return the backups of another site, which are in that folder of the off-site storages.
-    """
-    checks = {} if folder else read_checks()
-    repositories = repositories_in_folder(read_settings().file_repositories, folder)
-    database_damage = {
-        repository.label: reason
-        for repository in read_settings().database_repositories
-        if (reason := checks.get(repository.name, RestoreTest()).failure_reason)
-    }
-    results = list[dict[str, object]]()
-    for listing in list_repositories(repositories):
-        label, backups = listing.repository.label, select_file_backups(listing.snapshots)
-        check = checks.get(label, RestoreTest())
-        error = listing.error or check.failure_reason or database_damage.get(label, "")
-        results.append({"place": label, "backups": backups, "error": error, "proven": check.last_passed_at})
-    return results
 
 
 def snapshots_differ(repository: Repository, current_files: Snapshot, backup: Snapshot) -> bool:

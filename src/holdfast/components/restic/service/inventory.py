@@ -1,4 +1,4 @@
-"""List the backups of files. In each location, an application has them in its own repository and in the common one."""
+"""List the backups of files. In each location, they are in an application's own repository and the common one."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -15,12 +15,14 @@ def list_file_backups(applications: Iterable[str], label: str = "", folder: str 
 
     ``label`` selects one location. ``folder`` selects another site's folder in the off-site storages.
     """
-    sources = {name: repositories_in_folder(read_settings().repositories_of(name, label), folder) for name in applications}
+    settings = read_settings()
+    sources = {name: repositories_in_folder(settings.repositories_of(name, label), folder) for name in applications}
     repositories = {repository.name: repository for each in sources.values() for repository in each}
     listings = list_repositories(list(repositories.values()))
     for name, own_sources in sources.items():
+        own_listings = [listing for listing in listings if listing.repository in own_sources]
         for location in dict.fromkeys(repository.label for repository in own_sources):
-            parts = [part for part in listings if part.repository in own_sources and part.repository.label == location]
+            parts = [listing for listing in own_listings if listing.repository.label == location]
             snapshots = (snapshot for part in parts for snapshot in part.snapshots if snapshot.application == name)
             yield Listing(
                 replace(parts[0].repository, application=name),
