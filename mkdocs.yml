@@ -148,6 +148,7 @@ nav:
           - sitekeeper: components/sitekeeper/README.md
           - staging: components/staging/README.md
           - syslogng: components/syslogng/README.md
+          - tlsproxy: components/tlsproxy/README.md
           - valkey: components/valkey/README.md
           - victorialogs: components/victorialogs/README.md
           - watcher: components/watcher/README.md

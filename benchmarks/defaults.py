@@ -169,7 +169,7 @@ def section() -> str:
             rows.append(row)
     head = ("default", "what", "time without (ms)", "with", "ratio", "processor time without (ms)", "with", "ratio")
     return (
-        "`python -m benchmarks.defaults`: the sample shop on three servers, before and after each default is applied.\n"
+        "`python -m benchmarks.defaults`: the sample shop on three servers, before and after each default.\n"
         "One visitor sends one request after the other. Times are medians. The processor time of a request is that\n"
         "of all servers, less what they use at rest.\n\n"
         f"{page.table(head, rows)}"

@@ -57,6 +57,7 @@ def test_early_failover_keeps_a_promise_that_the_lease_cannot() -> None:
     ("given", "words"),
     [
         (spec(apart("abc"), "abc", durability=Durability.PERFORMANCE), "may lose some"),
+        (spec(apart("abc"), "abc", durability=Durability.AVAILABILITY), "acknowledges commits on one disk"),
         (spec(apart("ab"), "ab", durability=Durability.PROTECTION), "any one database host stops all writes"),
     ],
 )
@@ -66,7 +67,7 @@ def test_a_weakness_is_foreseen(given: Spec, words: str) -> None:
 
 
 def test_three_hosts_in_three_zones_lack_only_a_backup() -> None:
-    (finding,) = weaknesses_of(postgres.component, spec(apart("abc"), "abc"))
+    (finding,) = weaknesses_of(postgres.component, spec(apart("abc"), "abc", durability=Durability.PROTECTION))
     assert "has no backup" in finding.message
 
 

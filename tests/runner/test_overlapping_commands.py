@@ -42,7 +42,7 @@ layers:
   app: {source: site, command: serve, database: none, domains: [www.example.org]}
   database: {}
   dcs: {hosts: [a]}
-  backup: {}
+promises: {durability: availability}
 """
 # The arguments of each command that writes the state. NAME stands for a variable that differs from run to run.
 WRITERS = {

@@ -61,7 +61,7 @@ def test_each_site_keeps_its_own_majority(old: str, new: str, without: str, grou
         assert ["".join(layout_of(each.after).copies[name]) for each in phases] == groups
     if phases:
         assert transition_obstacles(phases, frozenset(without)) == ()
-        assert "joins etcd" in describe_transition(phases, frozenset(without))[0]
+        assert any("joins etcd" in line for line in describe_transition(phases, frozenset(without)))
 
 
 def test_the_other_site_does_not_count_as_a_copy() -> None:
@@ -182,7 +182,8 @@ def test_a_site_that_is_lost_during_a_change_of_hosts_can_be_removed() -> None:
         removal = removal_phase(now, south)
         grow, shrink = phases = plan_phases(remaining_site_layout(removal), south, lost)
         assert transition_obstacles(phases, lost) == ()
-        assert ({each.host for each in grow.joining}, [each.name for each in shrink.released]) == ({"y"}, ["z"])
+        joining = {each.host for each in grow.joining if each.component != "watcher"}
+        assert (joining, [each.name for each in shrink.released]) == ({"y"}, ["z"])
         now = layout_during_removal(removal, remaining_site_layout(removal))
     assert not plan_phases(
         remaining_site_layout(removal_phase(layout_during_removal(removal, layout_of(south)), south)), south, lost

@@ -254,7 +254,7 @@ def test_only_different_entries_of_one_name_keep_folders_apart(place: Path) -> N
 def test_locks_work_unless_the_file_gives_them_up(design: Design) -> None:
     without = build_design(TEXT.replace("[a, b, c]}", "[a, b, c], locking: false}"))
     for made, is_locking in ((design, True), (without, False)):
-        member, layer = Member("gluster", "a"), made.spec.layers["uploads"]
+        member, layer = Member("uploads", "a"), made.spec.layers["uploads"]
         options = json.loads(text_of(made, member, "/etc/glusterfs/holdfast.json"))["options"]
         assert (options["performance.quick-read"] == "off") == is_locking
         assert (
@@ -282,7 +282,7 @@ def test_a_brick_needs_a_file_system_that_keeps_its_writes(
 
 def test_only_the_file_can_accept_another_file_system(design: Design) -> None:
     accepted = build_design(TEXT.replace("[a, b, c]}", "[a, b, c], any_file_system: true}"))
-    assert ["'durable'" in repr(made.parts[Member("gluster", "a")]) for made in (design, accepted)] == [True, False]
+    assert ["'durable'" in repr(made.parts[Member("uploads", "a")]) for made in (design, accepted)] == [True, False]
 
 
 @pytest.mark.parametrize("version", ["glusterfs 12.0", "glusterfs 110.1", "glusterfs 10.3\nglusterfs 11.1", ""])

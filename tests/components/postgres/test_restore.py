@@ -81,7 +81,7 @@ def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:
     refuse_target_outside_backups("latest", [kept])
     with pytest.raises(KnownError, match="the oldest backup is from 2026-12-01"):
         refuse_target_outside_backups("2026-12-01T02:29:00+00:00", [kept])
-    with pytest.raises(KnownError, match="add `backup"):
+    with pytest.raises(KnownError, match="write `backup"):
         refuse_target_outside_backups("latest", [])
     with pytest.raises(KnownError, match="b has no backup: no answer within 15 s"):
         refuse_target_outside_backups("latest", [BackupListing("database", "b", problem="no answer within 15 s")])

@@ -65,7 +65,7 @@ def test_a_web_host_has_no_way_to_the_backups_of_databases(text: str) -> None:
 
 
 def test_files_that_nobody_saves_are_a_finding() -> None:
-    alone = design(TEXT[: TEXT.index("  backup:")].replace("hosts: [b]", "hosts: [b, d]"))
+    alone = design(TEXT[: TEXT.index("  backup:")].replace("hosts: [b]", "hosts: [b, d]") + "  backup: false\n")
     assert "these files have no backup" in [each.message for each in weaknesses(alone.spec)]
     assert "these files have no backup" not in [each.message for each in weaknesses(design().spec)]
 

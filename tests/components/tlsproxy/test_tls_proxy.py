@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.components.tlsproxy import build
+from holdfast.components.tlsproxy.build import place, ports_by_application
 from holdfast.design.design import make_design
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -52,7 +52,7 @@ def test_there_is_no_proxy_where_nothing_could_be_read():
     layers = f"edge: {{}}, app: {{{APP}}}"
     alone = build_spec(cluster_file(layers, "a"))
     tunnelled = replace(build_spec(cluster_file(layers)), wireguard=True)
-    assert build.place(alone, alone.layers["app"]) == build.place(tunnelled, tunnelled.layers["app"]) == ()
+    assert place(alone, alone.layers["app"]) == place(tunnelled, tunnelled.layers["app"]) == ()
 
 
 def test_the_edge_reaches_other_balancers_and_staging_copies_encrypted():
@@ -68,7 +68,7 @@ def test_the_edge_reaches_other_balancers_and_staging_copies_encrypted():
 
 
 def test_applications_whose_names_hash_alike_get_different_ports(monkeypatch):
-    monkeypatch.setattr(build, "PORT_PAIR_COUNT", 3)
+    monkeypatch.setitem(ports_by_application.__globals__, "PORT_PAIR_COUNT", 3)
     apps = ", ".join(f"{name}: {{kind: app, domains: [{name}.example.org], {APP}}}" for name in ("one", "six", "ten"))
-    ports = build.ports_by_application(build_spec(cluster_file(f"edge: {{}}, {apps}")))
+    ports = ports_by_application(build_spec(cluster_file(f"edge: {{}}, {apps}")))
     assert sorted(ports.values()) == [61100, 61102, 61104]

@@ -14,7 +14,7 @@ WANTED, OFF = "early_failover: true", "early_failover: false"
 
 
 def design(hosts: str, options: str = "", promises: str = "", standby: str = "") -> Design:
-    text = f"name: shop\nlayers: {{database: {{{options}}}}}\npromises: {{{promises}}}\nhosts:\n"
+    text = f"name: shop\nlayers: {{database: {{{options}}}, backup: false}}\npromises: {{{promises}}}\nhosts:\n"
     text += "".join(f"  {it}: {{address: 10.5.0.{ord(it)}{', site: north' if standby else ''}}}\n" for it in hosts)
     text += "".join(f"  {it}: {{address: 10.6.0.{ord(it)}, site: south}}\n" for it in standby)
     text += "sites: {north: {}, south: {standby: true}}" if standby else ""

@@ -78,7 +78,7 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
     yield File(environment_path, content, mode=0o600, sensitive=True)
     if migrations and migrations.replaces_file:
         is_adopted = ("test", "!", "-e", _record_file(context))
-        yield Step("record of releases in the database", (program, settings_file, "adopt"), is_adopted)
+        yield Step(f"record of the releases of {layer.name}", (program, settings_file, "adopt"), is_adopted)
     release_name = digest[:12] if options.package else folder.rpartition("/")[2]
     yield Once(
         f"before release {release_name}",

@@ -9,7 +9,6 @@ from holdfast.components.app.shared_folders import find_sqlite_variable
 from holdfast.components.app.spec import AppOptions, cache_layers_by_variable
 from holdfast.components.app.volumes import sharing_remedy
 from holdfast.components.app.writable import folders_in_code
-from holdfast.host import sqlite_copies
 from holdfast.model.fields import quote_input
 from holdfast.model.spec import Layer, Problem, ShardedOptions, Spec
 from holdfast.model.tree import Tree
@@ -78,7 +77,7 @@ def starts_sessions(tree: Tree) -> bool:
 
 
 def _check_sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
-    options, magic = AppOptions.of(layer), sqlite_copies.MAGIC.decode()
+    options = AppOptions.of(layer)
     if options.allow_shared_sqlite:
         return
     message = "a shared folder would damage the SQLite database {}"
@@ -89,5 +88,5 @@ def _check_sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
     # Only these folders start with the files of the source.
     prefixes = tuple(f"{folder}/" for folder in folders_in_code(layer) if folder in shared_folders)
     candidates = (name for name in tree.names if name.startswith(prefixes))
-    if database := next((name for name in candidates if tree.read(name).startswith(magic)), ""):
+    if database := next((name for name in candidates if tree.read(name).startswith("SQLite format 3\0")), ""):
         yield Problem(("layers", layer.name, "files"), message.format(quote_input(database)), SHARED_SQLITE_REMEDY)

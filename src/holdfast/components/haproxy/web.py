@@ -104,9 +104,7 @@ def _application(context: Context, app: str) -> Application:
 
 
 def _tls_port(context: Context, app: str) -> int:
-    offers = (
-        proxy.offer for proxy in context.bindings_of(TlsProxyTerms) if context.spec.edge.app_tls
-    )
+    offers = (proxy.offer for proxy in context.bindings_of(TlsProxyTerms) if context.spec.edge.app_tls)
     return next((offer.port for offer in offers if (offer.layer, offer.terms.target) == (app, HttpTerms.kind)), 0)
 
 

@@ -181,7 +181,7 @@ def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
     options = PostgresOptions.of(layer)
     if options.fences_leader(spec, layer.hosts) and not options.fails_over_early(spec, layer.hosts):
         change = f"a cut-off leader of {layer.name} blocks its clients"
-        effect = "queries wait while it reaches neither its replica nor etcd, instead of showing rows that may vanish"
+        effect = "queries wait while it reaches no other host, instead of showing rows that may vanish"
         yield NewDefault(change, effect, f"layers.{layer.name}.early_failover: false")
 
 
