@@ -201,11 +201,10 @@ def test_a_layout_may_lack_only_the_key_that_version_1_0_did_not_write(tmp_path:
 
 
 def test_the_last_watchers_lift_their_fences_against_the_host_that_has_left() -> None:
-    three = design("abcd", "database: {hosts: [a, b, c]}")
-    two = design("bcd", "database: {hosts: [b, c], early_failover: false}")
-    (phase,) = plan_phases(layout_of(three), two, frozenset("a"))
-    assert [(host, *argv[-2:]) for host, argv in list_forget_commands(phase)] == [
-        (host, "holdfast_fence", "10.0.0.97") for host in "abc"
+    two, one = design("abcd", "database: {hosts: [a, b]}"), design("bcd", "database: {hosts: [b]}")
+    phases = plan_phases(layout_of(two), one, frozenset("a"))
+    assert [(host, *argv[-2:]) for phase in phases for host, argv in list_forget_commands(phase)] == [
+        (host, "holdfast_fence", "10.0.0.97") for host in "ab"
     ]
 
 

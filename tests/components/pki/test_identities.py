@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.design.design import Design
+from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, values_in
 from holdfast.runner.errors import RunError
 from holdfast.runner.vault import Vault
@@ -84,7 +85,9 @@ def test_a_key_is_with_those_who_need_it_and_readable_by_nobody_else(design: Des
     for member, parts in design.parts.items():
         for part in [each for each in parts if isinstance(each, File)]:
             for name in values_in(part.content) & purposes.keys():
-                assert purposes[name] in design.declarations[member].identities, f"{member.name} has {name}"
+                # The patcher takes its lock as the member of the dcs that runs on its own host.
+                owner = Member("etcd", member.host) if (member.component, purposes[name]) == ("patcher", "dcs") else member
+                assert purposes[name] in design.declarations[owner].identities, f"{member.name} has {name}"
                 assert name.endswith(f"/{member.host}.key")
                 assert part.mode == 0o600, part.path
 

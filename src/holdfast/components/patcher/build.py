@@ -24,15 +24,14 @@ SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.servi
 TIMER = "holdfast-patch.timer"
 
 
-def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
+def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare the port for queries between hosts, and the need for a dcs if patching is scheduled.
 
     The dcs (distributed configuration store) holds the lock that lets only one host patch at a time. This host needs
     no network access to the dcs, because the hosts that run it take and release the lock on behalf of the others.
     """
     needs = (Need("dcs", starts_first=False, connects=False),) if spec.patch_every else ()
-    identities = (PURPOSE, "dcs") if needs and host.name in spec.hosts_of("dcs") else (PURPOSE,)
-    return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=identities)
+    return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
 
 
 def new_defaults(spec: Spec, _layer: Layer) -> Iterator[NewDefault]:
