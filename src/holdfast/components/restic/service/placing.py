@@ -271,7 +271,8 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
 
 def is_folder(path: Path) -> bool:
     """Return whether a path is a real directory, not a symlink to one."""
-    return path.is_dir() and not path.is_symlink()
+    # The link is tested first, because its target may be closed to this user.
+    return not path.is_symlink() and path.is_dir()
 
 
 def remove_path(path: Path) -> None:
