@@ -28,7 +28,10 @@ layers:
   edge:
     vip: {VIP}
     app_tls: false
-  app: {{source: shop, command: python3 -m shop, packages: [PACKAGES]}}
+  app: {{source: shop, command: python3 -m shop, packages: [PACKAGES], files: [uploads]}}
+  uploads:
+    kind: files
+    locking: false
   database: {{}}
   cache: {{}}
   backup: false
@@ -46,6 +49,12 @@ with psycopg.connect(os.environ["DATABASE_URL"]) as session:
     session.execute("DROP TABLE IF EXISTS bulk")
     session.execute("CREATE TABLE bulk AS SELECT repeat(md5(n::text), 8) FROM generate_series(1, 50000) AS n")
 END
+"""
+# The first run, which is not measured, writes the files.
+READ_FILES = """
+cd /var/lib/app/uploads
+[ -e 500 ] || for n in $(seq 500); do head -c 20000 /dev/urandom > "$n"; done
+cat ./* > /dev/null
 """
 
 
@@ -72,6 +81,10 @@ class Client:
         """A program that writes 50,000 rows."""
         inside(self._folder, "a", BULK_WRITE)
 
+    def read_files(self) -> None:
+        """A program that reads 500 shared files of 20 kB."""
+        inside(self._folder, "a", READ_FILES)
+
 
 Request = Callable[[Client], None]
 
@@ -92,6 +105,7 @@ class Case:
 CASES = (
     Case("TLS from the edge to the application", "    app_tls: false\n", (Client.page, Client.order)),
     Case("`durability: protection`", "  durability: availability\n", (Client.order,)),
+    Case("file locks", "    locking: false\n", (Client.read_files,)),
     Case("backups", "  backup: false\n", (Client.order, Client.bulk_write), ("backup", "run", "--yes")),
 )
 
@@ -150,7 +164,7 @@ def measure(folder: Path, text: str) -> Iterator[tuple[str, ...]]:
         text = text.replace(case.old_line, "")
         idle_cores = apply(folder, text, case.settle)
         for request, old in zip(case.requests, old_costs, strict=True):
-            new, name = cost_of(folder, request, idle_cores), (request.__doc__ or "").lower().removesuffix(".")
+            new, name = cost_of(folder, request, idle_cores), (request.__doc__ or "").replace("A", "a", 1).removesuffix(".")
             yield case.title, name, *compare(old.time_ms, new.time_ms), *compare(old.cpu_ms, new.cpu_ms)
         yield case.title, "a second at rest", "", "", "", *compare(1000 * old_idle_cores, 1000 * idle_cores)
 

@@ -7,6 +7,7 @@ LIMIT_S = 2 * 3600
 RELEASE_TESTS = (
     # The update from the last release, and one soak test.
     "test_last_version.py::test_every_layer_is_taken_over_under_orders",
+    "test_last_version.py::test_the_old_defaults_are_replaced_under_orders",
     "test_soak.py::test_a_short_seed_passes",
     # Failover and power cuts.
     "test_database_failover.py::test_the_leader_is_killed_and_then_its_host_loses_its_power",

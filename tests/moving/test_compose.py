@@ -105,6 +105,14 @@ def test_a_template_of_coolify_is_placed_on_the_given_servers(desk: Desk) -> Non
     assert Path("coolify", layers["blog"]["settings"]["/etc/blog.conf"]).read_text() == "root $document_root;\n"
 
 
+def test_applications_do_not_share_a_mariadb_layer(tmp_path):
+    sites = (f"{name}: {{image: {name}, ports: ['80'], environment: {{DB_HOST: db}}}}" for name in ("blog", "wiki"))
+    layers = translate_services(tmp_path, *sites, "db: {image: mariadb}").layers
+    databases = {layers[name].get("database", "database") for name in ("blog", "wiki")}
+    assert [layers[name]["engine"] for name in databases] == ["galera", "galera"]
+    assert "mutual_trust" not in str(layers)
+
+
 @pytest.mark.parametrize("existing", ["cluster.yaml", "settings/blog/etc/blog.conf"])
 def test_no_file_is_overwritten(desk: Desk, existing: str) -> None:
     path = desk.folder / "new" / existing
