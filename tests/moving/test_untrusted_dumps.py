@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.galera.dump_export import make_portable
+from holdfast.components.galera.dump_export import is_export, make_portable
 from holdfast.components.galera.dump_loading import DUMPS as MARIADB
 from holdfast.components.postgres.dump_archive import _inflate
 from holdfast.components.postgres.dump_loading import DUMPS as POSTGRES
@@ -82,6 +82,7 @@ def test_an_endless_statement_is_refused(dumps: Dumps, monkeypatch: pytest.Monke
 
 def test_an_export_is_edited_outside_of_strings_only() -> None:
     export = b"".join(make_portable([REAL]))
+    assert (is_export(export), is_export(REAL)) == (True, False)
     assert export.startswith(rb"/*M!999999\- enable the sandbox mode */")
     assert b"'it''s\nALTER DATABASE ',\n'\n\\! touch" in export
     assert (re.findall(rb"DEFINER=\S+", export), b"uca1400" in export) == ([b"DEFINER=`a`@`b`"], False)

@@ -35,6 +35,14 @@ _SQL_START = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|S
 # Matches a client command, the delimiter, or text that only some clients treat as a comment.
 _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
+# The start of an export. Unlike the output of mariadb-dump, it has no empty line after the header.
+_EXPORT_START = re.compile(re.escape(SANDBOX) + rb"\n-- MariaDB dump .*\n(?:--.*\n)*-- Server version\t.*\n/\*!")
+
+
+def is_export(head: bytes) -> bool:
+    """Return whether the first bytes of a dump were written by `make_portable`, in any version."""
+    return bool(_EXPORT_START.match(head))
+
 
 def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the portable form of a dump made with `DUMP_OPTIONS`. Raises DumpError for an unsafe statement."""

@@ -10,8 +10,9 @@ A `SqlScript` is a generator that yields queries. Its caller runs each query, an
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import cache, partial
+from itertools import chain
 
-from holdfast.components.galera.dump_export import make_portable
+from holdfast.components.galera.dump_export import is_export, make_portable
 from holdfast.components.galera.dump_rules import (
     CODE_OBJECT_TYPES,
     DumpTranslator,
@@ -123,6 +124,7 @@ def load_into_database(
     """
     deferred_statements: list[Statement] = []
     translator = DumpTranslator(count_rows=False, edit=edit)
+    head = next(chunks := iter(chunks), b"")
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
     if target.endswith(TRIAL_SUFFIX):
@@ -132,7 +134,8 @@ def load_into_database(
     yield _make_query(f"CREATE DATABASE {quote_name(import_database)}")
     yield _make_query(f"USE {quote_name(import_database)}")
     yield Query(b"SET max_error_count = 65535")
-    for batch in batch_inserts(_ask_for_warnings(translator.translate(chunks)), b"START TRANSACTION", b"COMMIT"):
+    statements = _ask_for_warnings(translator.translate(chain([head], chunks)))
+    for batch in batch_inserts(statements, b"START TRANSACTION", b"COMMIT"):
         verb, object_type = classify_statement(batch.text)
         answer = yield Query(batch.text, batch.line, may_fail=is_optional_setting(batch.text))
         if verb in ("START", "INSERT", "REPLACE"):
@@ -144,11 +147,15 @@ def load_into_database(
     yield Query(_RESET_SESSION)
     # Some tools write times in the old server's zone. Most write them in UTC, and do not show that zone.
     settings = {"time_zone": translator.first_values.get("time_zone", "UTC")}
+    if is_export(head):
+        # It comes from a cluster, whose connections are Unicode unless its file says otherwise.
+        settings["character_set_server"] = "utf8mb4"
     traps = yield from find_refusals(
         ImportSource(import_database, translator.database, database, settings, parameters)
     )
     versioned = yield from _list_names("VERSIONED", import_database)
-    if versioned and "system_versioning_insert_history" not in translator.variables:
+    # An export from before version 2.0 has no history, and its database may be gone.
+    if versioned and "system_versioning_insert_history" not in translator.variables and not is_export(head):
         problem = f"the dump lacks the history of system-versioned tables: {format_names(versioned)}"
         traps.append(Trap(problem, "dump again with --dump-history, or remove the versioning from these tables"))
     if traps:
