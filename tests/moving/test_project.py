@@ -136,6 +136,17 @@ def test_the_variables_in_a_volume_are_expanded(tmp_path: Path, instructions: st
     assert (list(plan.app["volumes"]), plan.obstacles) == (volumes, [])
 
 
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"Dockerfile": "FROM a\nVOLUME /data\nENV DATABASE_URL=sqlite:////data/a.db\n"},
+        {"index.php": "<?php $db = new PDO('sqlite:data/site.db');"},
+    ],
+)
+def test_sqlite_is_not_spread_over_servers_in_silence(tmp_path, files):
+    assert any("uses SQLite" in obstacle for obstacle in make_plan(tmp_path, files).obstacles)
+
+
 def test_a_variable_of_the_base_image_is_not_guessed(tmp_path: Path) -> None:
     health = "HEALTHCHECK CMD curl http://localhost/api/$VERSION/up"
     plan = make_plan(tmp_path, {"Dockerfile": f"FROM a\nENV HOME=/a\nFROM b\nVOLUME $HOME/data\n{health}"})

@@ -30,6 +30,8 @@ def plan_dockerfile(project: Project, plan: Plan) -> bool:
     pip_commands = " ".join(re.findall(r"pip3? install.*", text))
     # Any word in these texts may be the name of a dependency.
     dependencies = set(re.findall(r"[\w-]+", f"{project.read_all(_MANIFESTS)} {pip_commands}".lower()))
+    if re.search(r"(?im)^ENV .*sqlite", last_stage):
+        dependencies.add("sqlite")
     add_stores(plan, dependencies)
     connect_variables(plan, find_variables(project.read_all(_SOURCE_FILES)) | set(read_examples(project)))
     if "database" in plan.layers:

@@ -13,7 +13,7 @@ from holdfast.moving import wp_config
 from holdfast.moving.project.data_folders import find_data_folders, plan_single_instance
 from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.node import list_build_commands
-from holdfast.moving.project.stores import DATABASE_VARIABLES, add_cache, add_database, find_database
+from holdfast.moving.project.stores import DATABASE_VARIABLES, SQLITE_OBSTACLE, add_cache, add_database, find_database
 from holdfast.moving.project.variables import connect_variables, find_variables, read_examples
 
 # Laravel needs these folders to be writable, although it seldom uses them with the settings below.
@@ -204,6 +204,8 @@ def _plan_php_database(plan: Plan, code: str) -> None:
     reads_environment = any(re.fullmatch(pattern, name) for pattern in DATABASE_VARIABLES for name in variables)
     database = find_database(drivers)
     if not database:
+        if "sqlite" in drivers:
+            plan.obstacles.append(SQLITE_OBSTACLE)
         return
     if "sqlite" in drivers and not reads_environment:
         plan.assumed.append(

@@ -14,6 +14,10 @@ _DRIVERS = {
 _CACHE_CLIENT = re.compile(r"(io|django-|connect-)?redis|bull(mq)?")
 _UNSUPPORTED_DRIVER = re.compile(r"mongoose|mongodb|pymongo|djongo|mssql(-django)?|oracledb")
 _SQLITE_DRIVER = re.compile(r"(better-|go-)?sqlite3?")
+SQLITE_OBSTACLE = (
+    f"The project uses SQLite, which servers cannot share. Switch it to {DEFAULT_DATABASE}, or run it on one "
+    "server with a `local` folder (docs/how-to/backups.md#sqlite)."
+)
 # Maps patterns for the variables that programs commonly read to the cluster's variable with the same meaning.
 CACHE_VARIABLES = {
     r"REDIS_(URL|URI)|(CELERY_)?BROKER(_URL)?|CELERY_RESULT_BACKEND": "CACHE_URL",
@@ -67,10 +71,7 @@ def add_stores(plan: Plan, dependencies: Collection[str]) -> None:
         plan.app["database_tls"] = False
         plan.found.append(f"A driver for {database}. The cluster's database starts empty.")
     elif any(map(_SQLITE_DRIVER.fullmatch, dependencies)):
-        plan.obstacles.append(
-            f"The project uses SQLite, which servers cannot share. Switch it to {DEFAULT_DATABASE}, or run it on one "
-            "server with a `local` folder (docs/how-to/backups.md#sqlite)."
-        )
+        plan.obstacles.append(SQLITE_OBSTACLE)
     elif driver := next(filter(_UNSUPPORTED_DRIVER.fullmatch, sorted(dependencies)), ""):
         plan.obstacles.append(
             f"Holdfast does not run the database that {driver} connects to. Use a managed database service, and "
