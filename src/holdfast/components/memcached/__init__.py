@@ -4,6 +4,7 @@ from holdfast.components.memcached.build import build, declare, empty_cache
 from holdfast.components.memcached.faults import faults
 from holdfast.components.memcached.probes import probes
 from holdfast.components.memcached.spec import MemcachedOptions, check, weaknesses
+from holdfast.model.caches import restore_defaults
 from holdfast.model.contract import Component, Drills, Rules
 
 # Not vital: applications recompute missing entries, so a dead server slows the site down but causes no outage.
@@ -18,6 +19,6 @@ component = Component(
     build=build,
     probes=probes,
     empty_cache=empty_cache,
-    rules=Rules(check=check, weaknesses=weaknesses),
+    rules=Rules(check=check, weaknesses=weaknesses, new_defaults=restore_defaults),
     drills=Drills(faults=faults),
 )

@@ -99,7 +99,7 @@ def _check_offsite_state(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
-    """Name the backups, if the file does not ask for them."""
+    """Name the backups, if the file does not ask for them, and the storages that must now prove their protection."""
     if "layers.backup" in spec.implied:
         hosts = " and ".join(repository_locations(spec, layer))
         effect = (
@@ -107,6 +107,10 @@ def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
             "and each database server restarts once, one after the other"
         )
         yield NewDefault("backups are on", effect, "layers.backup: false")
+    for offsite in filter(None, (repository.offsite for repository in repositories(spec, layer))):
+        if "deletable" not in offsite.model_fields_set:
+            change = f"{offsite.location} must protect its backups from deletion"
+            yield NewDefault(change, "otherwise holdfast backup check fails", "deletable: true among its options")
 
 
 def credential_files(layer: Layer) -> Mapping[str, str]:

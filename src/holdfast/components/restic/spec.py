@@ -82,7 +82,9 @@ def has_untrusted_writers(spec: Spec, layer: Layer, owner: str) -> bool:
 
 def new_defaults(spec: Spec, layer: Layer) -> tuple[NewDefault, ...]:
     """Announce the repositories of single applications to a cluster that has files to back up."""
-    if not layers_with_files(spec) or "key_per_application" in layer.options.model_fields_set:
+    # A cluster whose file does not name the layer had no backups.
+    is_new = f"layers.{layer.name}" in spec.implied
+    if is_new or not layers_with_files(spec) or "key_per_application" in layer.options.model_fields_set:
         return ()
     keep = BackupOptions.of(layer).keep
     effect = f"the next backup copies all files again; they take twice the space until the old ones expire ({keep})"

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field, PlainValidator
 
 from holdfast.components.valkey.names import names_of
-from holdfast.model.caches import CacheOptions
+from holdfast.model.caches import CacheOptions, restore_defaults
 from holdfast.model.component import Context
 from holdfast.model.fields import FieldError, size_schema, size_validator
 from holdfast.model.finding import Finding, Severity
@@ -92,8 +92,9 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     )
 
 
-def new_defaults(_spec: Spec, layer: Layer) -> Iterator[NewDefault]:
-    """Name the eviction policy, if the file leaves it to the default."""
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the eviction policy and the effect of a restore, if the file leaves them to the defaults."""
+    yield from restore_defaults(spec, layer)
     if "eviction" not in layer.options.model_fields_set:
         name = layer.name_in_file
         effect = "queued jobs are safe, but once keys without an expiry fill it, it refuses new data"
