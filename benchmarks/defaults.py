@@ -164,7 +164,8 @@ def measure(folder: Path, text: str) -> Iterator[tuple[str, ...]]:
         text = text.replace(case.old_line, "")
         idle_cores = apply(folder, text, case.settle)
         for request, old in zip(case.requests, old_costs, strict=True):
-            new, name = cost_of(folder, request, idle_cores), (request.__doc__ or "").replace("A", "a", 1).removesuffix(".")
+            new = cost_of(folder, request, idle_cores)
+            name = (request.__doc__ or "").replace("A", "a", 1).removesuffix(".")
             yield case.title, name, *compare(old.time_ms, new.time_ms), *compare(old.cpu_ms, new.cpu_ms)
         yield case.title, "a second at rest", "", "", "", *compare(1000 * old_idle_cores, 1000 * idle_cores)
 

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -15,6 +16,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File, Once, Part
 from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.runner.errors import RunError
+from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import MatchRelease, Operation
 from holdfast.wire.base import WireError
 from tests.support.fake_cluster import Lab
@@ -110,12 +112,12 @@ def test_it_goes_on_without_its_operator_and_the_same_command_follows_it(lab: La
 # After data went back in time
 
 
-def fitted(lab: Lab, known: tuple[str, ...], back_to: Callable[[str], Design | None]) -> None:
+def fitted(lab: Lab, known: tuple[str, ...], back_to: Callable[[str], Design | None], expected: str = "") -> None:
     """Have the store fit its data, which know some releases, the newest last."""
     at = {release: datetime(2026, 12, number, tzinfo=UTC) for number, release in enumerate(known, 1)}
-    ask = PreparedReleasesQuery("store", ("list",), lambda _: at)
+    ask = PreparedReleasesQuery("store", ("list",), lambda _: at, ("mark",))
     lab.toys = lab.toys | {"store": replace(lab.toys["store"], releases=Releases(prepared_query=lambda _: ask))}
-    step = MatchRelease("store", "second", back_to, "the store fits its data")
+    step = MatchRelease("store", "second", back_to, "the store fits its data", expected)
     asyncio.run(lab.cluster().carry_out(Operation("restore", (step,))))
 
 
@@ -136,3 +138,16 @@ def test_data_that_went_back_are_prepared_again_or_the_release_that_fits_returns
     fitted(lab, ("first",), lambda _: None)
     assert done(lab) == ["a migrate second", "b mark", "c mark"]
     assert lab.plan().is_empty
+
+
+@pytest.mark.slow
+def test_data_from_before_the_record_of_releases_are_not_migrated_twice(lab, monkeypatch):
+    migrating(lab, "second")
+    lab.apply()
+    for machine in lab.machines.values():
+        machine.done.clear()
+        machine.others.discard("once:second")
+    monkeypatch.setattr(Fleet, "run", run := AsyncMock())
+    fitted(lab, (), lambda _: None, expected="second")
+    assert ("mark", "second") in [call.args[1] for call in run.call_args_list]
+    assert done(lab) == []

@@ -45,11 +45,13 @@ class PreparedReleasesQuery:
     - ``data_component``: the component that stores the migrated data. This is the database, or the application's own
       component if the data consists of files.
     - ``read``: parses the output into release → time of its migrations, or returns None if that is unknown.
+    - ``mark_argv``: the command that adds a release to the list. The caller appends the release.
     """
 
     data_component: str
     argv: tuple[str, ...]
     read: Callable[[Output], Mapping[str, datetime] | None]
+    mark_argv: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

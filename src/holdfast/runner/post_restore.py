@@ -8,7 +8,7 @@ import asyncio
 import time
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 
 from holdfast.design.design import Design
 from holdfast.runner.context import RunContext
@@ -46,12 +46,23 @@ async def match_release(ctx: RunContext, step: MatchRelease) -> None:
             hint = "run holdfast apply once the database answers"
             raise RunError(f"{step.component}: cannot tell which release its data was migrated for; {hint}")
         await asyncio.sleep(RETRY_INTERVAL_S)
+    if not migration_times and step.expected_release:
+        # The data is from before the database kept this record. Its migrations must not run a second time.
+        await _mark_release(ctx, step.component, step.expected_release)
+        migration_times = {step.expected_release: datetime.now(UTC)}
     if step.release in migration_times:
         return
-    latest_release = max(migration_times, key=lambda release: migration_times[release], default=step.expected_release)
-    design = step.roll_back_to(latest_release) if latest_release not in ("", step.release) else None
+    latest_release = max(migration_times, key=lambda release: migration_times[release], default="")
+    design = step.roll_back_to(latest_release) if latest_release else None
     if design:
         ctx.report(f"{step.component} rolls back to release {latest_release[:12]}, which matches its data")
     else:
         ctx.report(f"{step.component} runs the migrations of release {step.release[:12]} again")
     await apply_component(replace(ctx, design=design or ctx.design), step.component)
+
+
+async def _mark_release(ctx: RunContext, component: str, release: str) -> None:
+    make_query = ctx.design.components[component].releases.prepared_query
+    for member in ctx.reachable_members(component):
+        if make_query and (query := make_query(ctx.design.contexts[member])):
+            await ctx.fleet.run(member.host, (*query.mark_argv, release), TIMEOUT_S)

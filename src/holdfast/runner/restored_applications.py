@@ -186,7 +186,8 @@ async def start_units(design: Design, fleet: Fleet, components: tuple[str, ...])
 
 async def stop_units(design: Design, fleet: Fleet, components: tuple[str, ...]) -> None:
     """Stop the components on all hosts, unless a `Unit.verify` finds that this would erase files. Raises RunError."""
-    await _run_for_units(design, fleet, components, lambda unit: unit.verify)
+    # What a timer verifies is no reason to refuse a restore: stopping it erases nothing.
+    await _run_for_units(design, fleet, components, lambda unit: () if unit.name.endswith(".timer") else unit.verify)
     await _run_for_units(design, fleet, components, lambda unit: ("systemctl", "stop", unit.name))
 
 

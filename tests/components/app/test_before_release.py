@@ -1,5 +1,6 @@
 """What is run once for each release: its data know it, it gives way to customers, and a restore leaves a fit."""
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,6 +24,7 @@ from holdfast.model import parts
 from holdfast.model.parts import Once
 from holdfast.model.spec import Source
 from holdfast.runner.restore_releases import describe_release_match
+from tests.support.cluster_files import build_design
 
 CLUSTER = """\
 name: shop
@@ -62,6 +64,37 @@ def test_the_database_knows_it_or_the_files_of_an_application_without_one() -> N
         return found.data_component if found else ""
 
     assert (known_by(DATABASE), known_by("")) == ("postgres", "app")
+
+
+def test_the_record_is_reached_although_the_application_has_its_own_form_of_the_url():
+    jdbc = 'environment: {DATABASE_URL: "jdbc:mariadb://@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"}, before_release'
+    made = build_design(CLUSTER.replace("before_release", jdbc) + "  database: {engine: galera}\n")
+    own = made.parts[made.members_of("app")[0]]
+    texts = {part.path: part.content for part in own if isinstance(part, parts.File)}
+    settings = records.parse(BeforeReleaseSettings, texts["/etc/holdfast/app-before-release.json"])
+    assert 'DATABASE_URL="jdbc:' in texts[settings.environment_file]
+    assert 'DATABASE_URL="mysql://' in texts[settings.login_file]
+
+
+def test_releases_in_the_former_file_count_before_and_after_they_are_adopted(tmp_path, monkeypatch):
+    table = {"new": 3.0}
+
+    def query(_self, verb, _application, *note):
+        table.update({note[0]: float(note[1])} if verb == "note" else {})
+        return json.dumps(table)
+
+    monkeypatch.setattr(before_release.DatabaseHistory, "_query", query)
+    (file := tmp_path / ".released").write_text("first 1\nsecond 2\n")
+    history = before_release.DatabaseHistory(replace(SETTINGS, history_file=str(file), replaces_file=True))
+    assert history.read() == {"first": 1, "second": 2, "new": 3}
+    history.adopt()
+    assert (table, file.exists()) == ({"first": 1, "second": 2, "new": 3}, False)
+
+
+def test_a_restore_deletes_the_sessions_of_a_php_site():
+    made = build_design(CLUSTER.replace("command: python3 app.py", "php: .") + DATABASE)
+    argv = made.components["app"].empty_cache(made.contexts[made.members_of("app")[0]])
+    assert "find /var/lib/app -maxdepth 1 -type f -name 'sess_*' -delete" in argv[-1]
 
 
 def test_notes_in_a_file_are_the_application_s_own(tmp_path: Path) -> None:

@@ -86,7 +86,8 @@ def test_a_key_is_with_those_who_need_it_and_readable_by_nobody_else(design: Des
         for part in [each for each in parts if isinstance(each, File)]:
             for name in values_in(part.content) & purposes.keys():
                 # The patcher takes its lock as the member of the dcs that runs on its own host.
-                owner = Member("etcd", member.host) if (member.component, purposes[name]) == ("patcher", "dcs") else member
+                is_borrowed = (member.component, purposes[name]) == ("patcher", "dcs")
+                owner = Member("etcd", member.host) if is_borrowed else member
                 assert purposes[name] in design.declarations[owner].identities, f"{member.name} has {name}"
                 assert name.endswith(f"/{member.host}.key")
                 assert part.mode == 0o600, part.path

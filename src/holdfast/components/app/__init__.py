@@ -20,6 +20,7 @@ from holdfast.components.app.spec import (
     settings_files,
     source_location,
 )
+from holdfast.components.app.stale_files import delete_stale_files
 from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.components.app.workers import switch_over
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Releases, Rules
@@ -35,6 +36,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    empty_cache=delete_stale_files,
     leading=Leading(
         roles=(INSTANCE_ROLE,), switchover=switch_over, applies_to=lambda layer: AppOptions.of(layer).single
     ),

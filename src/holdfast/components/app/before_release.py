@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from hashlib import sha256
 
-from holdfast.components.app.environment import environment_variables
+from holdfast.components.app.environment import environment_variables, rewritten_database_url
 from holdfast.components.app.spec import (
     AppOptions,
     app_data_dir,
@@ -67,9 +67,13 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
         "file": _record_file(context),
         "longest_lock_s": duration_seconds(options.longest_lock),
     }
-    if migrations and not migrations.watches_locks:
-        settings["watches_locks"] = False
     if migrations:
+        settings |= {"watches_locks": migrations.watches_locks, "replaces_file": migrations.replaces_file}
+        # An application may want DATABASE_URL in a form of its own, such as JDBC's.
+        if own_url := rewritten_database_url(context):
+            settings["login_file"] = login_path = f"/etc/holdfast/{app_name(layer)}-migrations.env"
+            content = render(__package__, "app.env.j2", variables={"DATABASE_URL": own_url})
+            yield File(login_path, content, mode=0o600, sensitive=True)
         yield Package(migrations.client_package)
         yield launcher_file(program_path(layer, "migrations"), migrations.subcommand)
     yield launcher_file(program, "app before_release")
@@ -96,7 +100,8 @@ def prepared_releases_query(context: Context) -> PreparedReleasesQuery | None:
         return None
     # The query runs where the releases are recorded: on the database server, or else on the application's host.
     record_keeper = context.bindings_of(SqlTerms)[0].server if _migrations(context) else context.member
-    return PreparedReleasesQuery(record_keeper.component, (*_launcher_argv(layer), "list"), read_prepared_releases)
+    list_argv, mark_argv = ((*_launcher_argv(layer), verb) for verb in ("list", "mark"))
+    return PreparedReleasesQuery(record_keeper.component, list_argv, read_prepared_releases, mark_argv)
 
 
 def read_prepared_releases(output: Output) -> Mapping[str, datetime] | None:

@@ -20,7 +20,6 @@ from holdfast.components.app.shared_folders import (
     MERGE_STALL_S,
     shared_parts,
     sharing_check_command,
-    sqlite_check_command,
     sqlite_parts,
 )
 from holdfast.components.app.spec import (
@@ -228,8 +227,7 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     yield ports_drop_in(context, web_unit(layer))
     yield File(program_path(layer, "ended"), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755)
     sharing_check = sharing_check_command(context)
-    commands = (mount_point_check(context.spec, layer), sharing_check, sqlite_check_command(context.spec, layer))
-    checks = [shlex.join(argv) for argv in commands if argv]
+    checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:
         image_folder = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
         checks.append(shlex.join((program_path(layer, "volumes"), "check", image_folder)))

@@ -60,6 +60,14 @@ def environment_variables(context: Context) -> dict[str, str]:
     return {name: systemd_value(text) for name, text in sorted(variables.items())}
 
 
+def rewritten_database_url(context: Context) -> str:
+    """Return the database's own DATABASE_URL, quoted, if ``environment`` builds another form of it; otherwise ""."""
+    text = AppOptions.of(context.layer).environment.get("DATABASE_URL", "")
+    variables = _database_variables(context)
+    own_references = set(REFERENCE.findall(text)).intersection(variables).difference(operator_variable_names(context))
+    return systemd_value(variables["DATABASE_URL"]) if own_references else ""
+
+
 def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
     """Return the variables available to the files listed in ``settings``. The values are the same on all hosts."""
     variables = _reference_only_variables(context) | _with_user_variables(context, _common_variables(context))

@@ -7,7 +7,7 @@ from itertools import chain
 from holdfast.components.app.spec import AppOptions, app_data_dir, app_name, program_path
 from holdfast.model.component import Context
 from holdfast.model.folders import shared_folder_paths
-from holdfast.model.parts import File, Part, Step, running_unit
+from holdfast.model.parts import File, Part, Step, Unit, systemd_unit
 from holdfast.model.programs import launcher_file
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import render
@@ -96,18 +96,11 @@ def sqlite_parts(spec: Spec, layer: Layer) -> Iterator[Part]:
     yield launcher_file(program, "app sqlite", report, *arguments)
     service = render(__package__, "sqlite.service.j2", name=name, program=program)
     yield File(f"/etc/systemd/system/{name}-sqlite.service", service)
-    yield from running_unit(f"{name}-sqlite.timer", render(__package__, "sqlite.timer.j2", name=name))
+    yield systemd_unit(f"{name}-sqlite.timer", render(__package__, "sqlite.timer.j2", name=name))
+    # The search takes seconds, so it is skipped if the timer's last search found nothing.
+    search = ("sh", "-c", '[ -e "$0" ] && [ ! -s "$0" ] || exec "$1"', report, program)
+    yield Unit(f"{name}-sqlite.timer", verify=search)
     yield Step(f"refuse SQLite in the shared folders of {layer.name}", (program,), ("test", "!", "-s", report))
-
-
-def sqlite_check_command(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the command that fails if a shared folder holds an SQLite database; () if that is allowed.
-
-    The search takes seconds, so it is skipped if the timer's last search found nothing.
-    """
-    report = sqlite_report(spec, layer)
-    script = '[ -e "$0" ] && [ ! -s "$0" ] || exec "$1"'
-    return ("sh", "-c", script, report, program_path(layer, "sqlite")) if report else ()
 
 
 def find_sqlite_variable(environment: Mapping[str, str], folders: Collection[str], shared: Collection[str]) -> str:

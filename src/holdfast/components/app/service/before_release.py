@@ -45,6 +45,8 @@ class BeforeReleaseSettings:
     - ``history_file``: the file that records releases if there is no such program.
     - ``longest_lock_s``: how long a migration may block other sessions.
     - ``watches_locks``: whether ``database_program`` can enforce that.
+    - ``replaces_file``: whether ``history_file`` may still have releases that belong into the database.
+    - ``login_file``: the file with the DATABASE_URL for ``database_program``, if it is not ``environment_file``.
     """
 
     application: str
@@ -55,6 +57,8 @@ class BeforeReleaseSettings:
     history_file: str
     longest_lock_s: int
     watches_locks: bool = True
+    replaces_file: bool = False
+    login_file: str = ""
 
 
 def main(path: str, verb: str, *arguments: str) -> None:
@@ -71,7 +75,7 @@ def main(path: str, verb: str, *arguments: str) -> None:
         elif verb == "list":
             print(json.dumps(history.read()))
         elif verb == "adopt" and isinstance(history, DatabaseHistory):
-            history.adopt(FileHistory(Path(settings.history_file)))
+            history.adopt()
         else:
             sys.exit(__doc__)
     except HostError as error:
@@ -130,25 +134,27 @@ class DatabaseHistory:
     """The history of releases in the application's database, accessed through a program of its engine."""
 
     def __init__(self, settings: BeforeReleaseSettings) -> None:
-        self.argv = (settings.database_program, settings.environment_file, settings.user)
+        self.argv = (settings.database_program, settings.login_file or settings.environment_file, settings.user)
         self.name = settings.application
+        self.former_file = FileHistory(Path(settings.history_file)) if settings.replaces_file else None
 
     def read(self) -> dict[str, float]:
         """Return the Unix time at which the command ran, by release. Raises HostError if the query fails."""
-        return records.parse(dict[str, float], self._query("list", self.name))
+        # An apply runs the command before it adopts the file.
+        former_releases = self.former_file.read() if self.former_file else {}
+        return former_releases | records.parse(dict[str, float], self._query("list", self.name))
 
     def add(self, release: str) -> None:
         """Record that the command ran for a release now. Raises HostError."""
         self._query("note", self.name, release)
 
-    def adopt(self, file_history: FileHistory) -> None:
-        """Take over the releases in a file, with their times, and delete the file. Raises HostError."""
-        # Another host's file may have been adopted already. The live release goes first, in case of an interruption.
-        if not self.read():
-            for release, recorded_at in reversed(file_history.read().items()):
+    def adopt(self) -> None:
+        """Take over the releases in this host's file, with their times, and delete the file. Raises HostError."""
+        if file := self.former_file:
+            for release, recorded_at in file.read().items():
                 self._query("note", self.name, release, str(recorded_at))
-        with as_owner(file_history.path.parent):
-            file_history.path.unlink(missing_ok=True)
+            with as_owner(file.path.parent):
+                file.path.unlink(missing_ok=True)
 
     def now(self) -> str:
         """Return the time of the database's clock."""
