@@ -132,7 +132,9 @@ def test_no_line_is_stored_twice_after_power_cuts_or_a_lost_position(watched: Wa
     cluster.ready()
     cluster.inside("b", "sh", "-c", "rm /var/lib/syslogng/c.persist; systemctl restart syslogng-c")
     leave_traces(cluster, "later")
-    assert len(stored_lines(cluster, "c", "trace (flushed or unflushed or later)")) == 120
+    traces = stored_lines(cluster, "c", "trace (flushed or unflushed or later)")
+    print(*sorted(traces), sep="\n")
+    assert len(traces) == 120
     for server in "bc":
         counts = Counter(stored_lines(cluster, server, "host:=b (file:=http or unit:*.service program:=systemd)"))
         assert [line for line, count in counts.items() if count > 1] == []
