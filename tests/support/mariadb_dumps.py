@@ -22,6 +22,7 @@ CREATE TABLE `bills` (`id` int PRIMARY KEY DEFAULT nextval(`shop`.`numbers`), `t
 CREATE TABLE `prices` (`id` int PRIMARY KEY, `cents` int) WITH SYSTEM VERSIONING;
 SET system_versioning_insert_history = 1;
 INSERT INTO `prices` (`id`, `cents`, row_start, row_end) VALUES (1,5,'2020-01-01','2021-01-01');
+INSERT INTO `prices` (`id`, `cents`, row_start, row_end) VALUES (1,6,'2021-01-01','2038-01-19 03:14:07.999999');
 SET @label = 'global autocommit=0', SQL_LOG_BIN = 0;
 INSERT INTO `tickets` VALUES (1, @label, NULL);
 DELIMITER ;;
@@ -44,6 +45,7 @@ ANSWERS = {
     "SELECT * FROM words WHERE word = 's'": "ß",
     "INSERT INTO bills () VALUES (); SELECT id >= 5, text FROM bills": "1\tnextval(`a`.`b`)",
     "SELECT cents FROM prices FOR SYSTEM_TIME AS OF '2020-06-01'": "5",
+    "SELECT cents FROM prices": "6",
     "SELECT folder(), charset_of('x')": "C:\\\tlatin1'",
 }
 TABLE = "CREATE TABLE `guests` (`id` int PRIMARY KEY, `name` varchar(9), `day` date) CHARSET={};\n"

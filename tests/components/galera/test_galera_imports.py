@@ -54,7 +54,7 @@ def test_the_text_in_names_strings_and_comments_changes_nothing(sql_mode: str) -
 def test_a_dump_is_read_alike_in_pieces_and_after_a_byte_order_mark() -> None:
     dump = BOM_UTF8 + (START + TRICKY + END).encode()
     rows = read_contents(dump[offset : offset + 1] for offset in range(len(dump))).rows
-    assert rows == {"tickets": 1, "locks": 0, "odd`),(": 2, "words": 2, "bills": 0, "prices": 1}
+    assert rows == {"tickets": 1, "locks": 0, "odd`),(": 2, "words": 2, "bills": 0, "prices": 2}
 
 
 @pytest.mark.parametrize(
@@ -90,6 +90,16 @@ def test_a_table_keeps_its_meaning(written: str, run: str) -> None:
 def test_what_cannot_keep_its_meaning_is_refused(statement: str, cause: str) -> None:
     with pytest.raises(DumpError, match=cause):
         translate(f"{statement};\n")
+
+
+@pytest.mark.parametrize(
+    ("column", "names"), [("", "(due, row_end) "), (", until timestamp(6) GENERATED ALWAYS AS ROW END", "")]
+)
+def test_the_current_rows_of_an_older_server_do_not_become_history(column: str, names: str) -> None:
+    last = "'2038-01-19 03:14:07.999999'"
+    insert = f"INSERT INTO t {names}VALUES (NULL,'2021-01-01'),({last},%s)"
+    dump = f"CREATE TABLE t (due datetime(6){column}) WITH SYSTEM VERSIONING;\n{insert % last};\n"
+    assert translate(dump)[-1] == insert % "DEFAULT"
 
 
 def test_a_setting_may_fail_only_if_nothing_depends_on_it() -> None:

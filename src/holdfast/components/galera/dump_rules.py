@@ -5,7 +5,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile
 
 from holdfast.components.galera.dump_end import EndCheck
-from holdfast.components.galera.dump_tables import ROW_ID_COLUMN, Table, TableRewriter, pin_collation
+from holdfast.components.galera.dump_tables import (
+    ROW_ID_COLUMN,
+    Table,
+    TableRewriter,
+    keep_rows_current,
+    pin_collation,
+)
 from holdfast.components.galera.dump_text import STRING, extract_strings, replace_strings, split_statements
 from holdfast.components.galera.sql_tokens import (
     COMMENT,
@@ -200,6 +206,10 @@ class DumpTranslator:
         if table := find_insert_table(text, quoting):
             row_count = count_insert_rows(text[table.end :], quoting) if self._count_rows else 0
             self.contents.add_rows(table.value, row_count)
+            if table.value in self.tables and self.tables[table.value].row_end_column:
+                sql = Sql(text, quoting)
+                keep_rows_current(sql, sql.tokens[sql.tokens.index(table) + 1 :], self.tables[table.value])
+                text = sql.render()
             return self._edit_insert(text, table, self._edit) if self._edit else text
         sql = Sql(text, quoting)
         type_index = _find_object_type(sql)

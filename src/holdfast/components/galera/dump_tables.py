@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import groupby, pairwise
 
 from holdfast.components.galera.sql_tokens import SKIPPED, Sql, Token, find_option, list_words, split_clauses
 from holdfast.model.dump import DumpContents, DumpError, FitsColumn
@@ -19,6 +20,8 @@ _STORAGE_OPTIONS = ("ROW_FORMAT", "KEY_BLOCK_SIZE", "TABLESPACE", "DATA DIRECTOR
 _PLAIN_ENGINES = {"INNODB", "MYISAM", "ARIA", "MEMORY", "HEAP", "ARCHIVE", "CSV", "TOKUDB", "ROCKSDB", "NDBCLUSTER"}
 # The clauses for MySQL alone that no query depends on.
 _HARMLESS_CLAUSE = re.compile(r"/\*!\d+ *(INVISIBLE|SRID 0 |(DEFAULT )?ENCRYPTION|AUTOEXTEND_SIZE|COMPRESSION)")
+# The last TIMESTAMP before MariaDB 11.5, in any time zone.
+_FORMER_END_OF_TIME = re.compile(r"2038-01-1[89] \d\d:\d\d:07\.999999")
 # The default collation of a character set is CHARSET_general_ci, except for these.
 _COLLATION_LANGUAGES = {
     **dict.fromkeys(("latin1", "dec8", "swe7"), "swedish"),
@@ -37,6 +40,25 @@ class Table:
     enum_columns: set[str] = field(default_factory=set)
     first_key_columns: set[str] = field(default_factory=set)
     has_row_id: bool = False
+    row_end_column: str = ""
+
+
+def keep_rows_current(sql: Sql, tokens: Sequence[Token], table: Table) -> None:
+    """Edit an INSERT into a system-versioned table. ``tokens`` follow the table's name.
+
+    A current row ends at the server's last TIMESTAMP. MariaDB 11.5 has moved that from 2038 to 2106, so an older
+    server's current rows would become history, which queries do not see.
+    """
+    groups = [split_clauses(list(group)) for is_inside, group in groupby(tokens, _is_in_parentheses) if is_inside]
+    columns = [name[0].value.lower() for name in groups.pop(0)] if groups and tokens[0].word == "(" else []
+    for row in groups:
+        for column, value in zip(columns or table.size_checks, row, strict=False):
+            if column == table.row_end_column and _FORMER_END_OF_TIME.fullmatch(value[0].value):
+                sql.substitute(value, b"DEFAULT")
+
+
+def _is_in_parentheses(token: Token) -> bool:
+    return token.depth > 0
 
 
 def pin_collation(sql: Sql, tokens: Sequence[Token]) -> str:
@@ -77,6 +99,8 @@ class TableRewriter:
         table = self.tables[name] = Table()
         end = next((index for index, word in enumerate(list_words(tokens)) if word == ")"), len(tokens) - 1)
         self._rewrite_options(sql, name, tokens[end:])
+        if "VERSIONING" in list_words(tokens[end:]):
+            table.row_end_column = "row_end"
         if collation := pin_collation(sql, tokens[end:]):
             self.collations[collation] += 1
         has_primary_key, counter = self._read_definitions(sql, name, split_clauses(tokens[1:end]))
@@ -127,6 +151,8 @@ class TableRewriter:
         table.size_checks[column] = partial(_fits_column, column_type, int(width) if width.isdecimal() else 0)
         if column_type == "ENUM":
             table.enum_columns.add(column)
+        if ("ROW", "END") in pairwise(attributes):
+            table.row_end_column = column
         if {"PRIMARY", "UNIQUE"}.intersection(attributes):
             table.first_key_columns.add(column)
 
