@@ -12,6 +12,7 @@ import psycopg
 import pytest
 
 from holdfast.components.postgres.dump_loading import CODE_POINT_DUMPS, DUMPS
+from holdfast.components.postgres.import_traps import LIKE_EN_US
 from holdfast.model.dump import DumpError, Dumps
 from holdfast.model.live_import import Command
 from holdfast.moving.database import run_script
@@ -209,3 +210,10 @@ def test_the_cluster_file_can_accept_another_sort_order(pair: Pair) -> None:
     move = create_move(pair, NAMES, ENGLISH)
     import_dump(move, make_dump(move, "-Fc"), CODE_POINT_DUMPS)
     assert move.on_new("SELECT max(name) FROM names;") == "adam"
+
+
+def test_the_advised_collation_sorts_symbols_as_linux_does(pair: Pair) -> None:
+    texts = ["a b", "a-b", "ab", "ann@example.org", "ann+shop@example.org", "Zoe"]
+    script = f"""CREATE COLLATION pg_temp.advised (provider = icu, locale = '{LIKE_EN_US}');
+        SELECT text FROM unnest(ARRAY{texts}) AS text ORDER BY text COLLATE pg_temp.advised;"""
+    assert pair[1].sql(script).splitlines() == texts

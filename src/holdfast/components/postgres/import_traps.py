@@ -22,6 +22,8 @@ LOCALE_PREFIX = "-- Collation: "
 _SERVER_SETTINGS = r"lc_(monetary|numeric|time)|(?!auto_explain|pgaudit|pg_stat_|rds\.).*\..*"
 # Heroku and Supabase put these schemas on the search path by means that no dump shows.
 HOSTERS_SCHEMAS = ("heroku_ext", "extensions")
+# The locale of ICU that sorts most like glibc's en_US.UTF-8: spaces, punctuation and symbols only break ties.
+LIKE_EN_US = "en-US-u-ka-shifted-ks-level4-kv-symbol"
 # Pooled sessions would keep their old settings.
 END_SESSIONS_SQL = """SELECT pg_terminate_backend(pid) FROM pg_stat_activity
     WHERE datname = current_database() AND usename = session_user AND pid <> pg_backend_pid()"""
@@ -146,7 +148,7 @@ def build_cluster_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Tr
     server_settings = {name: max(values) for name, values in origin.find_values(_SERVER_SETTINGS).items()}
     return {
         Trap("text would be sorted by code point (Z before a), not as in {}",
-             "to keep the order, give the database layer a `collation` (en-US-u-ka-shifted for en_US.UTF-8), and "
+             f"to keep the order, give the database layer a `collation` ({LIKE_EN_US} for en_US.UTF-8), and "
              "recreate the database (docs/how-to/move-in-postgres.md). "
              "To accept the new order, write `collation: C.UTF-8`"):
             f"""SELECT {quote_literal(origin.locale)} FROM pg_database WHERE datname = current_database()
