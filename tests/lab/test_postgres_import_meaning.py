@@ -217,3 +217,14 @@ def test_the_advised_collation_sorts_symbols_as_linux_does(pair: Pair) -> None:
     script = f"""CREATE COLLATION pg_temp.advised (provider = icu, locale = '{LIKE_EN_US}');
         SELECT text FROM unnest(ARRAY{texts}) AS text ORDER BY text COLLATE pg_temp.advised;"""
     assert pair[1].sql(script).splitlines() == texts
+
+
+@pytest.mark.parametrize(("option", "cause"), [("--schema=public", "leaves out"), ("-Fp", "Only a superuser")])
+def test_a_refusal_says_how_to_leave_out_a_hosters_schema(pair: Pair, option: str, cause: str) -> None:
+    schema = f"""CREATE SCHEMA extensions; CREATE EXTENSION citext SCHEMA extensions;
+        CREATE TABLE users (mail extensions.citext); {AS_SUPERUSER} CREATE SCHEMA realtime;
+        CREATE FUNCTION realtime.poll() RETURNS int LANGUAGE sql SET log_min_messages = fatal AS 'SELECT 1';"""
+    move = create_move(pair, schema)
+    with pytest.raises(DumpError, match=f"{cause}.*--exclude-schema"):
+        import_dump(move, make_dump(move, option))
+    import_dump(move, make_dump(move, "--exclude-schema=realtime"))

@@ -102,6 +102,16 @@ _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
 _WRAPPER_CONTEXT = re.compile(
     r" (?:QUERY: |(?:CONTEXT: )?(?:SQL statement \"|PL/pgSQL function inline_code_block)).*"
 )
+# What to do about the server's errors that the dumps of hosters cause.
+_ADVICE = {
+    r'schema "[^"]*" does not exist': (
+        "\nThe dump depends on a schema that it leaves out: dump again with --exclude-schema instead of --schema"
+    ),
+    r"permission denied to set parameter|must be superuser": (
+        "\nOnly a superuser may run this statement. If only the hoster needs it, such as Supabase's schema "
+        "realtime, dump again with --exclude-schema"
+    ),
+}
 
 
 def is_postgres_dump(head: bytes) -> bool:
@@ -201,6 +211,7 @@ def load_dump(
     except DumpError as error:
         # A statement that was refused earlier often explains this failure.
         reason = _WRAPPER_CONTEXT.sub("", str(error))
+        reason += "".join(advice for pattern, advice in _ADVICE.items() if re.search(pattern, reason))
         raise DumpError("\n".join((reason, *(f"refused earlier: {refusal}" for refusal in refusals)))) from None
     yield _query(_RESET_SESSION)
     yield _query(_SHOW_ALL_ROWS)
