@@ -228,3 +228,12 @@ def test_a_refusal_says_how_to_leave_out_a_hosters_schema(pair: Pair, option: st
     with pytest.raises(DumpError, match=f"{cause}.*--exclude-schema"):
         import_dump(move, make_dump(move, option))
     import_dump(move, make_dump(move, "--exclude-schema=realtime"))
+
+
+def test_a_dump_without_its_sort_order_is_refused_if_that_matters(pair: Pair) -> None:
+    move = create_move(pair, NAMES, ENGLISH)
+    with pytest.raises(DumpError, match=r"sort order, which matters for public\.names\.name"):
+        import_dump(move, make_dump(move))
+    import_dump(move, make_dump(move), CODE_POINT_DUMPS)
+    move.on_old("DELETE FROM names WHERE name = 'adam';")
+    import_dump(move, make_dump(move))

@@ -50,6 +50,19 @@ _ROLE_NAME_QUERY = f"""SELECT name FROM (
         UNION ALL SELECT name, pg_get_viewdef(oid) FROM {RELATIONS} WHERE relkind = 'v') AS code (name, expression)
     WHERE regexp_replace(expression, $$'[^']*'|"[^"]*"$$, '', 'g')
         ~ '[[:<:]](CURRENT_USER|SESSION_USER|CURRENT_ROLE|USER|pg_has_role|PG_HAS_ROLE)[[:>:]]'"""
+_UNKNOWN_ORDER_TRAP = Trap(
+    "the dump does not name its sort order, which matters for {}",
+    "dump again with pg_dump -Fc or --create, or give the database layer a `collation` "
+    "(docs/how-to/move-in-postgres.md). To sort by code point (Z before a), write `collation: C.UTF-8`",
+)
+# Finds a column whose first values a language would sort differently than the database, if that sorts by code point.
+_LOCALE_DEPENDENT_QUERY = f"""SELECT format('%s.%I', name, attname)
+    FROM {RELATIONS} JOIN pg_attribute ON attrelid = relation.oid
+    WHERE CASE WHEN relkind = 'r' AND attcollation = '"default"'::regcollation AND NOT attisdropped
+        AND (SELECT datlocprovider <> 'i' FROM pg_database WHERE datname = current_database())
+    THEN query_to_xml(format('SELECT FROM (SELECT %I::text AS t FROM %s LIMIT 1000) AS sample HAVING
+        array_agg(t ORDER BY t) <> array_agg(t ORDER BY t COLLATE "und-x-icu")', attname, name),
+        false, true, '')::text <> '' END LIMIT 1"""
 
 
 @dataclass(slots=True)
@@ -161,6 +174,12 @@ def build_cluster_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Tr
             f"""SELECT name FROM unnest({_as_array(server_settings)}, {_as_array(server_settings.values())})
             AS old (name, value) WHERE quote_nullable(current_setting(name, true)) <> value""",
     }  # fmt: skip
+
+
+def build_row_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Trap, str]:
+    """Return the traps to look for in the rows of a loaded dump."""
+    is_order_known = bool(origin.locale) or origin.is_sole_owner or accepts_code_points
+    return {} if is_order_known else {_UNKNOWN_ORDER_TRAP: _LOCALE_DEPENDENT_QUERY}
 
 
 def build_traps_query(queries: Mapping[Trap, str]) -> str:
