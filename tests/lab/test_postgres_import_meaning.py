@@ -237,3 +237,15 @@ def test_a_dump_without_its_sort_order_is_refused_if_that_matters(pair: Pair) ->
     import_dump(move, make_dump(move), CODE_POINT_DUMPS)
     move.on_old("DELETE FROM names WHERE name = 'adam';")
     import_dump(move, make_dump(move))
+
+
+def test_an_export_of_an_earlier_version_needs_no_collation(pair):
+    def dump_as_debian(*options):
+        dump = make_dump(move, "--no-owner", "--no-privileges", *options)
+        return re.sub(rb"(from database version ).*", rb"\g<1>17.6 (Debian 17.6-0+deb13u1)", dump)
+
+    move = create_move(pair, NAMES)
+    with pytest.raises(DumpError, match="sort order"):
+        import_dump(move, dump_as_debian())
+    import_dump(move, dump_as_debian("--encoding=UTF8", "--no-tablespaces"))
+    assert move.on_new("SELECT max(name) FROM names;") == "adam"

@@ -45,6 +45,7 @@ _SEARCH_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME,
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # The psql meta-commands that pg_dump writes. `\connect` is handled separately; all others make the import fail.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
+_DEBIANS_SERVER = re.compile(rb"-- Dumped from database version 1[78]\S* \(Debian (?!.*pgdg)")
 # The comments with which a dump begins and ends. In the output of pg_dumpall, such pairs are nested.
 _BOUNDARY_COMMENT = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
@@ -127,10 +128,13 @@ class DumpTranslator:
                 self.origin.is_sole_owner = True
             elif statement.text.startswith(LOCALE_PREFIX.encode()):
                 self.origin.locale = self._decode(statement.text).removeprefix(LOCALE_PREFIX)
+            elif _DEBIANS_SERVER.match(statement.text):
+                self.origin.resembles_export = True
             elif statement.text.startswith(b"\\"):
                 self._check_meta_command(statement)
             elif not statement.text.startswith(b"--"):
                 is_complete = False
+                self.origin.resembles_export &= not statement.text.startswith(b"SET default_tablespace")
                 if translated_statement := self._translate_statement(statement):
                     yield translated_statement
         if not is_complete:

@@ -72,6 +72,7 @@ class Origin:
     - ``roles``: those that own tables or have privileges on them. The application logged in as one of them.
     - ``has_all_roles``: ``roles`` is complete. That is never certain for a dump, which may omit privileges.
     - ``is_sole_owner``: the dump has `SOLE_OWNER_LINE`.
+    - ``resembles_export``: it is from Debian's own server, and was made with --no-tablespaces.
     - ``locale``: the database's collation; "" if a dump does not name it.
     - ``settings``: the values, as SQL, that each role has stored. Those of the role "" apply to all.
     - ``lost_policies``: the tables with a policy that could not be created.
@@ -81,6 +82,7 @@ class Origin:
     function_owners: set[str] = field(default_factory=set)
     has_all_roles: bool = False
     is_sole_owner: bool = False
+    resembles_export: bool = False
     schemas: set[str] = field(default_factory=set)
     encoding: str = "UTF8"
     locale: str = ""
@@ -178,7 +180,9 @@ def build_cluster_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Tr
 
 def build_row_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Trap, str]:
     """Return the traps to look for in the rows of a loaded dump."""
-    is_order_known = bool(origin.locale) or origin.is_sole_owner or accepts_code_points
+    # Exports from before version 2.0 have no mark of their own. Their cluster sorted by code point.
+    is_export = origin.is_sole_owner or (origin.resembles_export and not origin.roles)
+    is_order_known = bool(origin.locale) or is_export or accepts_code_points
     return {} if is_order_known else {_UNKNOWN_ORDER_TRAP: _LOCALE_DEPENDENT_QUERY}
 
 
