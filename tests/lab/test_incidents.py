@@ -132,9 +132,8 @@ def test_no_line_is_stored_twice_after_power_cuts_or_a_lost_position(watched: Wa
     cluster.ready()
     cluster.inside("b", "sh", "-c", "rm /var/lib/syslogng/c.persist; systemctl restart syslogng-c")
     leave_traces(cluster, "later")
-    traces = stored_lines(cluster, "c", "trace (flushed or unflushed or later)")
-    print(*sorted(traces), sep="\n")
-    assert len(traces) == 120
+    traces = Counter(stored_lines(cluster, "c", "trace (flushed or unflushed or later)"))
+    assert (len(traces), [line for line, count in traces.items() if count > 1]) == (120, [])
     for server in "bc":
         counts = Counter(stored_lines(cluster, server, "host:=b (file:=http or unit:*.service program:=systemd)"))
         assert [line for line, count in counts.items() if count > 1] == []

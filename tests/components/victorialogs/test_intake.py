@@ -15,7 +15,6 @@ from holdfast.components.victorialogs.service.upkeep import (
     Source,
     find_missing,
     parse_timestamp,
-    source_of,
 )
 
 
@@ -32,7 +31,8 @@ class Server:
 
     def fetch_newest_times(self, _condition: str) -> dict[Source, float]:
         oldest_first = sorted(map(json.loads, self.lines), key=lambda line: line["_time"])
-        return {source_of(line): parse_timestamp(line["_time"]) for line in oldest_first}
+        # Unlike a host, the server leaves out empty fields.
+        return {("a", line["file"] or ""): parse_timestamp(line["_time"]) for line in oldest_first}
 
     def receive(self, *batches: list[bytes]) -> None:
         """Take the batches of one connection."""
@@ -48,7 +48,7 @@ def no_settling(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def line(time_s: float, text: str, file: str = "") -> bytes:
     written_at = datetime.fromtimestamp(time_s, UTC).isoformat()
-    return json.dumps({"_time": written_at, "_msg": text, "host": "a", "file": file}).encode()
+    return json.dumps({"_time": written_at, "_msg": text, "host": "a", "file": file or None}).encode()
 
 
 @pytest.mark.parametrize("seed", range(20))

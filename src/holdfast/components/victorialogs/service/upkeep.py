@@ -97,7 +97,8 @@ class LogServerClient:
 
 def source_of(line: dict[str, Any]) -> Source:
     """Return the source of a line."""
-    return line.get("host", ""), line.get("file", "")
+    # A host sends null for a field that it has not set.
+    return line.get("host") or "", line.get("file") or ""
 
 
 def parse_timestamp(text: str) -> float:
