@@ -47,13 +47,14 @@ def make_access(cluster: Cluster, fleet: Fleet, database: Database) -> DatabaseA
     return DatabaseAccess(fleet, database, password, authority_file(cluster.file))
 
 
-async def wait_for_transfers(cluster: Cluster, fleet: Fleet, database: Database) -> None:
+async def wait_for_transfers(cluster: Cluster, database: Database) -> None:
     """Wait while a member of the database receives a copy. Raises GateError if that makes no progress.
 
     An import changes the schema, which can spoil a copy that is under way.
     """
     members = cluster.design.members_of(cluster.design.member_name_for(database.layer))
-    await gate.wait_for(cluster.make_context(fleet), members, gate.members_receiving_copy)
+    async with cluster.require_fleet() as fleet:
+        await gate.wait_for(cluster.make_context(fleet), members, gate.members_receiving_copy)
 
 
 async def find_existing_data(

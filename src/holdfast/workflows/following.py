@@ -285,7 +285,6 @@ async def _prepare_old_server(cluster: Cluster, layer: Layer, examination: Exami
 async def _start_copy(cluster: Cluster, live_import: LiveImport) -> None:
     """Start copying the data. Call this only after the apply has stopped the application's workers."""
     if has_database(cluster.design, live_import.application):
-        async with cluster.require_fleet() as fleet:
-            await wait_for_transfers(cluster, fleet, find_database(cluster.design, live_import.application))
+        await wait_for_transfers(cluster, find_database(cluster.design, live_import.application))
     async with open_old_server(cluster, live_import) as old_server:
         await old_server.call(Record, "start")

@@ -65,6 +65,7 @@ from holdfast.workflows.existing_data import (
     find_existing_data,
     make_access,
     require_replace_option,
+    wait_for_transfers,
     warn_of_existing_data,
 )
 from holdfast.workflows.measurements import estimate_move, read_run_records
@@ -158,6 +159,8 @@ def run_import(
         )
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         component = design.member_name_for(layer)
+        if dump_import:
+            asyncio.run(wait_for_transfers(cluster, dump_import.database))
         with application_stopped(cluster, component, COMMAND) if must_stop else nullcontext():
             if dump_import and existing_data.tables and design.spec.of_kind("backup"):
                 back_up_database(without_standby(cluster), dump_import.database.layer)
