@@ -31,11 +31,14 @@ layers:
   database: {hosts: [a]}
   backup: {}
 """
-# The application fails, in every release, on a host that has this file.
-OUTAGE = "/etc/outage"
+# The application fails, in every release, on a host that has this file. A release with notes creates it.
+OUTAGE = "/var/lib/app/outage"
 SITE = f"""\
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+if os.path.exists("notes.txt"):
+    open("{OUTAGE}", "w").close()
 
 class Page(BaseHTTPRequestHandler):
     def do_GET(self):
@@ -127,13 +130,11 @@ def test_the_old_recovery_key_does_not_come_back_and_a_copy_sealed_with_it_is_re
 
 def test_a_failed_rollback_leaves_no_host_drained(site: LabCluster) -> None:
     (site.folder / "site/notes.txt").write_text("a new release")
-    for host in site.hosts:
-        site.inside(host, "touch", OUTAGE)
     try:
         said = site.holdfast("release", "-y", "--timeout", "5", expect=1).stderr
     finally:
         for host in site.hosts:
-            site.inside(host, "rm", OUTAGE)
+            site.inside(host, "rm", "-f", OUTAGE)
     assert ("draining" in said, "going back" in said, "is live again" in said) == (True, True, False), said
     assert not site.drained()
     site.ready()
