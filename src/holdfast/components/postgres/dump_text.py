@@ -22,6 +22,8 @@ _TOKEN = re.compile(
     )""",
     re.DOTALL | re.VERBOSE,
 )
+# The most statements in the body of a rule, or of a function with BEGIN ATOMIC. Each is a reason to scan it again.
+MAX_INNER_STATEMENTS = 500
 _COMMENT_DELIMITER = re.compile(rb"/\*|\*/")
 _FILLERS = {b'"': b'"', b"-": b" ", b"/": b" ", b";": b";"}
 # These patterns are for the result of `mask`.
@@ -94,9 +96,15 @@ def _find_comment_end(text: bytes, start: int) -> int:
 
 def _find_statement_end(text: bytes, start: int) -> int:
     """Return the offset after the semicolon that ends a statement; -1 if it is cut off."""
-    for token_start, token_end in _find_tokens(text, start):
-        if text.startswith(b";", token_start) and not _is_unfinished(text[start:token_start]):
+    semicolons = (span for span in _find_tokens(text, start) if text.startswith(b";", span[0]))
+    for count, (token_start, token_end) in enumerate(semicolons):
+        if not _is_unfinished(text[start:token_start]):
             return token_end
+        if count >= MAX_INNER_STATEMENTS:
+            raise DumpError(
+                f"{text[start : start + 60].decode(errors='replace')!r} does not end within {count} statements: "
+                "look for a missing bracket or END there, or make the dump again"
+            )
     return -1
 
 
