@@ -11,7 +11,8 @@ from typing import Any, cast
 import pytest
 
 from holdfast.design.design import Design
-from holdfast.design.load import source_digest, source_files
+from holdfast.design.load import source_digest
+from holdfast.design.project_folder import ProjectFolder
 from holdfast.drills.maintenance import ChangeCallback, Maintenance, MaintenanceResult, MaintenanceRun
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from holdfast.model.event import Event
@@ -30,8 +31,8 @@ def live(tmp_path: Path) -> Path:
     shutil.copy(ROOT / "cluster.yaml", tmp_path / "cluster.yaml")
     shop = tmp_path / "examples/shop"
     releases = Releases.beside(tmp_path / "cluster.yaml")
-    releases.store(source_digest(shop), lambda: source_files(shop))
-    releases.select_releases({"app": source_digest(shop)})
+    releases.store(source_digest(ProjectFolder(shop)), lambda: ProjectFolder(shop).list_files())
+    releases.select_releases({"app": source_digest(ProjectFolder(shop))})
     releases.mark_live()
     return tmp_path / "cluster.yaml"
 
@@ -64,7 +65,7 @@ class Cluster:
             there = self.folder / str(len(self.applied))
             there.mkdir(parents=True)
             Releases.beside(self.file).unpack(digest, there)
-            assert source_digest(there) == digest
+            assert source_digest(ProjectFolder(there)) == digest
             files = frozenset(each.relative_to(there).as_posix() for each in there.rglob("*") if each.is_file())
             self.applied.append((verb, files))
             self.in_force = design.digest
@@ -82,7 +83,7 @@ def cluster(live: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Clus
 
 
 def own_files() -> frozenset[str]:
-    return frozenset(name for name, _, _ in source_files(ROOT / "examples/shop"))
+    return frozenset(name for name, _, _ in ProjectFolder(ROOT / "examples/shop").list_files())
 
 
 def test_a_cluster_with_its_own_application_has_every_operation(live: Path) -> None:

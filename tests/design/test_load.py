@@ -15,6 +15,7 @@ from holdfast.design.document import format_duration_option, parse_duration
 from holdfast.design.errors import LocatedError, SourceError, SpecError
 from holdfast.design.load import load, source_digest
 from holdfast.design.parse import parse
+from holdfast.design.project_folder import ProjectFolder
 from holdfast.model.component import Declaration
 from holdfast.model.contract import Component, Releases, Rules
 from holdfast.model.parts import Part
@@ -173,7 +174,9 @@ def test_the_example_is_good_and_its_source_is_known(tmp_path: Path) -> None:
     path.write_bytes((ROOT / "cluster.yaml").read_bytes())
     shutil.copytree(ROOT / "examples" / "shop", tmp_path / "examples" / "shop")
     spec = load(path)
-    assert spec.sources["app"] == Source("app", "examples/shop", source_digest(ROOT / "examples" / "shop"))
+    assert spec.sources["app"] == Source(
+        "app", "examples/shop", source_digest(ProjectFolder(ROOT / "examples" / "shop"))
+    )
 
 
 @pytest.mark.parametrize("change", ["\ufeff{}", "{}\r\n", "{}# ünï ☂ 🙂\n"])

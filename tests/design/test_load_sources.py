@@ -14,8 +14,9 @@ from holdfast.components import registry
 from holdfast.design.document import Document
 from holdfast.design.errors import SourceError, SpecError
 from holdfast.design.explain import as_json
-from holdfast.design.load import LINK_MODE, explain, load, source_digest, source_files
+from holdfast.design.load import explain, load, source_digest
 from holdfast.design.parse import parse
+from holdfast.design.project_folder import LINK_MODE, ProjectFolder
 from holdfast.design.schema import DIALECT, keys_at, schema
 from holdfast.design.yamltext import read, to_plain_data
 from holdfast.model.spec import Spec
@@ -43,7 +44,7 @@ def tree(tmp_path: Path) -> Path:
 
 
 def test_a_source_is_its_files_modes_and_links_without_the_litter(tree: Path) -> None:
-    assert [(name, mode) for name, _, mode in source_files(tree)] == [
+    assert [(name, mode) for name, _, mode in ProjectFolder(tree).list_files()] == [
         ("link", LINK_MODE),
         ("main.py", 0o644),
         ("static/run", 0o755),
@@ -65,17 +66,17 @@ def _write(path: str, text: str) -> Callable[[Path], object]:
     ],
 )
 def test_the_digest_follows_names_modes_links_and_contents(tree: Path, change: Callable[[Path], object]) -> None:
-    before = source_digest(tree)
+    before = source_digest(ProjectFolder(tree))
     change(tree)
-    assert source_digest(tree) != before
+    assert source_digest(ProjectFolder(tree)) != before
 
 
 def test_the_digest_ignores_litter_times_and_the_place_of_the_tree(tree: Path) -> None:
-    before = source_digest(tree)
+    before = source_digest(ProjectFolder(tree))
     (tree / "__pycache__" / "more").write_text("x")
     os.utime(tree / "main.py", (1, 1))
     (tree / "main.py").chmod(0o600)
-    assert source_digest(tree.rename(tree.parent / "moved")) == before
+    assert source_digest(ProjectFolder(tree.rename(tree.parent / "moved"))) == before
 
 
 @pytest.mark.parametrize(
@@ -96,7 +97,7 @@ def test_the_digest_ignores_litter_times_and_the_place_of_the_tree(tree: Path) -
 def test_what_cannot_be_packed(tree: Path, change: Callable[[Path], object], message: str) -> None:
     change(tree)
     with pytest.raises(SourceError, match=message):
-        source_digest(tree)
+        source_digest(ProjectFolder(tree))
 
 
 def _cluster(folder: Path, source: str) -> Path:
@@ -127,7 +128,7 @@ def test_a_release_stands_in_for_the_source(tree: Path) -> None:
     release.write_text(json.dumps({"digest": "ab" * 32}))
     assert load(path).sources["app"].digest == "ab" * 32
     release.unlink()
-    assert load(path).sources["app"].digest == source_digest(tree)
+    assert load(path).sources["app"].digest == source_digest(ProjectFolder(tree))
 
 
 @pytest.mark.parametrize("content", ["", "[]", "{}", '{"digest": "../x"}', "\0", "[" * 100_000])

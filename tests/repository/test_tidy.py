@@ -42,8 +42,8 @@ IMPURE = {"subprocess", "socket", "os", "time", "random", "secrets", "asyncio", 
 PARSES = {"holdfast.host.records"}
 # It takes `encoded` and `decoded` from there, and asks nobody.
 ENCODES = ("src/holdfast/components/watcher/service/dcs_json.py", "holdfast.host.dcs")
-# The one file of design that reads the disk, and programs that run on servers, which a design only ships as text.
-READERS = {"src/holdfast/design/load.py"}
+# The files of design that read the disk, and programs that run on servers, which a design only ships as text.
+READERS = {f"src/holdfast/design/{name}.py" for name in ("load", "project_folder", "git_ignore")}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
 # They import nothing and hold only values, which the commands of a design need too.
 CONSTANTS = {f"holdfast.components.postgres.service.{name}" for name in ("limits", "pinned")}

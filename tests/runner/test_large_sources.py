@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.design.load import source_digest, source_files
+from holdfast.design.load import source_digest
+from holdfast.design.project_folder import ProjectFolder
 from holdfast.runner import releases
 from holdfast.runner.onhost import build, pieces, unpack
 from holdfast.runner.onhost.archives import extract_safely
@@ -42,8 +43,8 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def released(root: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, int]:
     """Bring a source to a server as an apply does; return where it is there, and how many parts had to travel."""
-    store, digest = Releases(root.parent / "store"), source_digest(root)
-    store.store(digest, lambda: source_files(root))
+    store, digest = Releases(root.parent / "store"), source_digest(ProjectFolder(root))
+    store.store(digest, lambda: ProjectFolder(root).list_files())
     place = {"path": str(root.parent / "releases" / digest[:12]), "beside": ""}
     parts = sorted(pieces_of(store.archive_path(digest)))
 
@@ -84,9 +85,9 @@ def test_only_what_changed_travels(site: Path, monkeypatch: pytest.MonkeyPatch) 
     assert (first / "d3/3.php").read_bytes() != b"new"
     # What no release of the line has any more is gone here, too.
     store = Releases(site.parent / "store")
-    store.select_releases({"app": source_digest(site)})
-    kept = pieces_of(store.archive_path(source_digest(site)))
-    assert store.stored_digests() == {source_digest(site), *kept}
+    store.select_releases({"app": source_digest(ProjectFolder(site))})
+    kept = pieces_of(store.archive_path(source_digest(ProjectFolder(site))))
+    assert store.stored_digests() == {source_digest(ProjectFolder(site)), *kept}
 
 
 @pytest.mark.slow
@@ -132,12 +133,12 @@ def test_one_large_directory_is_no_single_bundle() -> None:
 def test_a_server_that_builds_gets_the_source_in_pieces(site: Path, tmp_path: Path) -> None:
     (kept := tmp_path / PIECES).mkdir()
     (kept / "former").touch()
-    parts = split_tree(source_files(site), tmp_path)
+    parts = split_tree(ProjectFolder(site).list_files(), tmp_path)
     for piece, file in parts.pieces.items():
         unpack.store_piece(kept / piece, io.BytesIO(pack_to_bytes([file])))
     (own := tmp_path / "own").mkdir()
     build.unpack_source(io.BytesIO(pack_to_bytes(parts.other_files)), dict(parts.names), kept, own)
-    assert source_digest(own) == source_digest(site)
+    assert source_digest(ProjectFolder(own)) == source_digest(ProjectFolder(site))
     assert (own / "media/film").stat().st_nlink == 1, "the build may change its files, and not those of the next"
     assert {path.name for path in kept.iterdir()} == set(parts.pieces)
 
@@ -154,7 +155,7 @@ def test_of_what_was_built_only_what_changed_travels(
         shutil.rmtree(own)
         events = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
         for part, chunks in groupby(events, itemgetter("part")):
-            with store.open_new_archive(source_digest(site) if part == "release" else part) as file:
+            with store.open_new_archive(source_digest(ProjectFolder(site)) if part == "release" else part) as file:
                 file.writelines(base64.b64decode(each["data"]) for each in chunks)
         assert contents(released(site, monkeypatch)[0]) == contents(site)
         return len({each["part"] for each in events} - {"release"})

@@ -1,17 +1,16 @@
-"""Read ``cluster.yaml`` and the applications' sources. No other module of the design package reads files."""
+"""Read ``cluster.yaml``, the files that it names, and the digests of the applications' sources."""
 
 import json
 import os
 import re
 import stat
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache, partial
 from hashlib import file_digest, sha256
-from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, cast
@@ -24,7 +23,18 @@ from holdfast.design.errors import LocatedError, SourceError, SpecError, closest
 from holdfast.design.explain import Setting, list_settings
 from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
-from holdfast.design.release_records import TRIED_KEY, release_file, with_release_records
+from holdfast.design.project_folder import (
+    LINK_MODE,
+    MAX_FILE_BYTES,
+    STATE_FOLDER,
+    FileIds,
+    ProjectFolder,
+    SourceFiles,
+    file_id,
+    is_private,
+    real_path,
+)
+from holdfast.design.release_records import AFTER_1_1_KEY, TRIED_KEY, release_file, with_release_records
 from holdfast.design.user_files import check_user_files, list_named_files, login_key_findings, source_folder_findings
 from holdfast.design.validation_messages import describe_path
 from holdfast.design.vault_values import with_vault
@@ -34,26 +44,12 @@ from holdfast.model.finding import Finding
 from holdfast.model.parameters import suggest_spelling
 from holdfast.model.recipe import Recipe
 from holdfast.model.spec import ApplicationOptions, Problem, Source, Spec
-from holdfast.model.tree import is_excluded
 
 # None means the default registry.
 Components = Mapping[str, Component] | None
 # As the file name, this means standard input. Relative paths then start at the current folder.
 STDIN = Path("-")
 CLUSTER_FILE, HOST_KEYS_FILE = "cluster.yaml", "cluster-host-keys.json"
-MAX_FILE_BYTES = 1024 * 1024
-MAX_SOURCE_FILES = 200_000
-MAX_SOURCE_BYTES = 4 * 1024**3
-# Tools and macOS create these. They are ignored, so that running a linter does not change a release's digest.
-IGNORED_NAMES = frozenset(
-    {"__pycache__", ".git", ".venv", ".holdfast", "node_modules", ".DS_Store"}
-    | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
-)
-LINK_MODE = stat.S_IFLNK | 0o777
-# Private files (see `private_files`) are identified by device and inode, so that a hard link to one is excluded too.
-FileIds = frozenset[tuple[int, int]]
-# Each file as (relative name, path, mode).
-SourceFiles = tuple[tuple[str, Path, int], ...]
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # During parsing, a source that has no deployed release gets this digest. Its real digest is computed afterwards,
@@ -70,7 +66,7 @@ def load(path: Path, components: Components = None) -> Spec:
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
-    read_state = partial(_read_state_file, path.parent / ".holdfast")
+    read_state = partial(_read_state_file, path.parent / STATE_FOLDER)
     parsed_spec = with_vault(replace(spec, sources=sources), read_state)
     spec = with_release_records(parsed_spec, read_state)
     problems = [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]
@@ -85,11 +81,11 @@ def load(path: Path, components: Components = None) -> Spec:
 
 def recipe_of(file: Path, spec: Spec, source: Source, components: Components = None) -> Recipe | None:
     """Return the recipe for building a release from a source directory's current contents. Raises SourceError."""
-    layer, root = spec.layers[source.name], file.resolve().parent / source.path
-    exclude = _exclusions(spec, source)
+    layer, folder = spec.layers[source.name], folder_of(file, spec, source, components)
 
     def read(name: str) -> str:
-        return read_small_text(root / name) if (root / name).is_file() and not is_excluded(name, exclude) else ""
+        path = folder.find_file(name)
+        return read_small_text(path) if path else ""
 
     try:
         return _engines(components)[layer.engine].releases.recipe(layer, spec.debian, read)
@@ -99,7 +95,7 @@ def recipe_of(file: Path, spec: Spec, source: Source, components: Components = N
 
 def release_of(file: Path, spec: Spec, source: Source) -> str:
     """Return the release name for a source directory's current contents. Raises SourceError."""
-    digest = _digest_of(file.resolve().parent, spec, source, private_files(file, spec))
+    digest = _digest_of(file, spec, source)
     recipe = recipe_of(file, spec, source)
     return recipe.release(digest) if recipe else digest
 
@@ -118,15 +114,20 @@ def explain(path: Path) -> tuple[Setting, ...]:
 
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
-    """Return the files that no release may contain: the cluster file, the key files it names, and backup copies."""
+    """Return what no release may contain: the cluster file, the key files it names, backup copies, and the state."""
     folder = file.resolve().parent
     key_files = {folder / Path(name).expanduser() for name in list_named_files(spec, _engines(components))}
     file_ids = set[tuple[int, int]]()
-    for path in {folder / CLUSTER_FILE, folder / file.name, folder / HOST_KEYS_FILE} | key_files:
+    for path in {
+        folder / CLUSTER_FILE,
+        folder / file.name,
+        folder / HOST_KEYS_FILE,
+        folder / STATE_FOLDER,
+    } | key_files:
         with suppress(OSError):
             pattern = re.compile(_BACKUP_COPY_PATTERN.format(re.escape(path.name)))
             copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))
-            file_ids |= {_file_id(entry.lstat()) for entry in (path, *copies)} | {_file_id(path.stat())}
+            file_ids |= {file_id(entry.lstat()) for entry in (path, *copies)} | {file_id(path.stat())}
     return frozenset(file_ids)
 
 
@@ -134,50 +135,41 @@ def _engines(components: Components) -> Mapping[str, Component]:
     return registry() if components is None else components
 
 
-def _file_id(file_stat: os.stat_result) -> tuple[int, int]:
-    return file_stat.st_dev, file_stat.st_ino
-
-
-def _exclusions(spec: Spec, source: Source) -> tuple[str, ...]:
-    return ApplicationOptions.of(spec.layers[source.name]).exclude
-
-
-def source_files(root: Path, private: FileIds = frozenset(), exclude: Sequence[str] = ()) -> SourceFiles:
-    """Return the files of a source directory that are neither private nor excluded, sorted.
-
-    The mode is 0o755 or 0o644, and `LINK_MODE` for symbolic links, which are not followed.
-    Raises SourceError for a special file, a link that leaves the directory, too many files, or more than 4 GiB.
-    """
-    files = sorted(islice(_walk(root, "", private, exclude), MAX_SOURCE_FILES + 1))
-    if len(files) > MAX_SOURCE_FILES:
-        raise SourceError(
-            f"holds more than {MAX_SOURCE_FILES} files", "name a directory that contains only the application"
-        )
-    size_bytes = sum(path.lstat().st_size for _, path, _ in files)
-    if size_bytes > MAX_SOURCE_BYTES:
-        message = f"holds {size_bytes / 1024**3:.1f} GiB; at most {MAX_SOURCE_BYTES // 1024**3} GiB are allowed"
-        raise SourceError(message, "move data files and build output out of it")
-    return tuple(files)
+def folder_of(file: Path, spec: Spec, source: Source, components: Components = None) -> ProjectFolder:
+    """Return the reader of a source in the cluster file ``file``."""
+    options = ApplicationOptions.of(spec.layers[source.name])
+    record = _read_state_file(file.parent / STATE_FOLDER, release_file(Path(), source.name).name)
+    # Earlier releases have had what git ignores, and the running site may depend on it.
+    must_choose = record and AFTER_1_1_KEY not in record and "include" not in options.model_fields_set
+    include = None if must_choose else options.include
+    private = private_files(file, spec, components)
+    return ProjectFolder(file.resolve().parent / source.path, private, options.exclude, include)
 
 
 def tree_of(file: Path, spec: Spec, source: Source) -> SourceFiles:
-    """Return the `source_files` of a source in the cluster file ``file``; none if the source is a URL."""
-    if _URL_MARKER in source.path:
-        return ()
-    return source_files(file.resolve().parent / source.path, private_files(file, spec), _exclusions(spec, source))
+    """Return the files of a source's release; none if the source is a URL. Raises SourceError, OSError."""
+    return () if _URL_MARKER in source.path else folder_of(file, spec, source).list_files()
 
 
-def _digest_of(folder: Path, spec: Spec, source: Source, private: FileIds) -> str:
+def list_undecided_paths(file: Path, spec: Spec, source: Source) -> list[str]:
+    """Return the paths of a source that git ignores, unless the cluster file has decided about them."""
+    if _URL_MARKER not in source.path and "include" not in spec.layers[source.name].options.model_fields_set:
+        with suppress(SourceError, OSError):
+            return folder_of(file, spec, source).list_ignored_paths()
+    return []
+
+
+def _digest_of(file: Path, spec: Spec, source: Source, components: Components = None) -> str:
     """Return the digest of a source; for a URL, the digest of the URL itself."""
     if _URL_MARKER in source.path:
         return sha256(source.path.encode()).hexdigest()
-    return source_digest(folder / source.path, private, _exclusions(spec, source))
+    return source_digest(folder_of(file, spec, source, components))
 
 
-def source_digest(path: Path, private: FileIds = frozenset(), exclude: Sequence[str] = ()) -> str:
-    """Return the digest of a file, or of a directory's names, modes and contents. Raises SourceError."""
+def source_digest(folder: ProjectFolder) -> str:
+    """Return the digest of the names, modes and contents of a release's files. Raises SourceError."""
     try:
-        return _tree_digest(source_files(path, private, exclude)) if path.is_dir() else _file_digest(path)
+        return _tree_digest(folder.list_files())
     except OSError as error:
         raise SourceError(f"cannot be read: {describe_os_error(error)}") from error
 
@@ -200,12 +192,11 @@ def read_small_text(path: Path) -> str:
 
 def _resolve_releases(path: Path, text: str, spec: Spec, components: Components) -> Iterator[tuple[str, Source]]:
     """Yield each layer's name and source, with the digest of its live release or else of its current contents."""
-    private = private_files(path, spec, components)
     for name, source in spec.sources.items():
         is_live = source.digest != _PLACEHOLDER_DIGEST
         try:
             recipe = recipe_of(path, spec, source, components) or Recipe(home="")
-            digest = source.digest if is_live else recipe.release(_digest_of(path.parent, spec, source, private))
+            digest = source.digest if is_live else recipe.release(_digest_of(path, spec, source, components))
             yield name, replace(source, digest=digest, runtime_packages=recipe.runtime_packages)
         except SourceError as error:
             if is_live:
@@ -220,10 +211,34 @@ def _check_named_files(path: Path, spec: Spec, components: Components = None) ->
     engines = _engines(components)
     yield from check_user_files(spec, engines, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
     yield from _check_login_key(path, spec)
+    yield from _check_application_files(path, spec, components)
     for source in spec.sources.values():
         if _URL_MARKER not in source.path:
             folder = (path.parent / source.path).resolve()
-            yield from source_folder_findings(source, folder, path.resolve(), _exclusions(spec, source))
+            exclude = ApplicationOptions.of(spec.layers[source.name]).exclude
+            yield from source_folder_findings(source, folder, path.resolve(), exclude)
+
+
+def _check_application_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem]:
+    """Refuse to give an application the cluster's state, its file, or the key file of another kind of layer."""
+    other_layers = {name: layer for name, layer in spec.layers.items() if layer.kind != "app"}
+    folder = path.resolve().parent
+    private = private_files(path, replace(spec, layers=other_layers), components)
+    for layer in spec.of_kind("app"):
+        for option, name in _engines(components)[layer.engine].rules.files(layer).items():
+            target = real_path(folder / name)
+            if is_private(target, private) and not _is_certificate(target):
+                message = f"{option} of layer {layer.name}: {quote_input(name)} holds keys or settings of the cluster"
+                hint = "give the application a file of its own"
+                yield Problem(("layers", layer.name, *option.split(".", 1)), message, hint)
+
+
+def _is_certificate(path: Path) -> bool:
+    """Return whether a file has certificates and no key, as the CA's certificate in the state folder does."""
+    with suppress(SourceError):
+        text = read_small_text(path)
+        return text.startswith("-----BEGIN CERTIFICATE-----") and "PRIVATE KEY" not in text
+    return False
 
 
 def _check_login_key(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
@@ -305,7 +320,7 @@ def _make_release_reader(path: Path) -> Callable[[str, str], str]:
     def read(name: str, layer: str) -> str:
         if _URL_MARKER not in name:
             _require_directory(path.parent / name)
-        return _read_live_release(release_file(path.parent / ".holdfast", layer)) or _PLACEHOLDER_DIGEST
+        return _read_live_release(release_file(path.parent / STATE_FOLDER, layer)) or _PLACEHOLDER_DIGEST
 
     return read
 
@@ -372,26 +387,3 @@ def _missing_path_hint(path: Path) -> str:
         return "write the full path: only a shell expands ~"
     names = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
     return suggest_spelling(path.name, names) or "the path is relative to the cluster file"
-
-
-def _walk(root: Path, prefix: str, private: FileIds, exclude: Sequence[str]) -> Iterator[tuple[str, Path, int]]:
-    for path in (root / prefix).iterdir():
-        if path.name in IGNORED_NAMES or path.suffix == ".pyc" or is_excluded(prefix + path.name, exclude):
-            continue
-        name, file_stat = prefix + path.name, path.lstat()
-        if stat.S_ISDIR(file_stat.st_mode):
-            yield from _walk(root, f"{name}/", private, exclude)
-        elif _file_id(file_stat) not in private:
-            yield name, path, _normalize_mode(root, name, path, file_stat.st_mode)
-
-
-def _normalize_mode(root: Path, name: str, path: Path, st_mode: int) -> int:
-    if stat.S_ISLNK(st_mode):
-        target = Path(os.path.normpath(path.parent / path.readlink()))
-        if path.readlink().is_absolute() or not target.is_relative_to(os.path.normpath(root)):
-            hint = "copy what it points to into the directory"
-            raise SourceError(f"contains a symbolic link that points outside it: {name}", hint)
-        return LINK_MODE
-    if not stat.S_ISREG(st_mode):
-        raise SourceError(f"contains something that is not a regular file: {name}", "remove it")
-    return 0o755 if st_mode & stat.S_IXUSR else 0o644

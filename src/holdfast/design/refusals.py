@@ -4,13 +4,13 @@ Only `holdfast check` and plans fail on these problems, so a running cluster can
 """
 
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError, SpecError
-from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, cluster_text, tree_of
+from holdfast.design.load import cluster_text, folder_of, tree_of
 from holdfast.design.parse import locate_problems
+from holdfast.design.project_folder import LINK_MODE
 from holdfast.model.spec import Spec
 from holdfast.model.tree import Tree
 
@@ -37,12 +37,5 @@ def read_source_tree(file: Path, spec: Spec, layer: str) -> Tree | None:
             entries = tree_of(file, spec, source)
             file_paths = tuple(path for path, _, mode in entries if mode != LINK_MODE)
             link_paths = tuple(path for path, _, mode in entries if mode == LINK_MODE)
-            return Tree(file_paths, partial(_read_head, file.resolve().parent / source.path), link_paths)
+            return Tree(file_paths, folder_of(file, spec, source).read, link_paths)
     return None
-
-
-def _read_head(root: Path, name: str) -> str:
-    """Return the first MAX_FILE_BYTES of a file as text, or "" if it cannot be read."""
-    with suppress(OSError), (root / name).open("rb") as stream:
-        return stream.read(MAX_FILE_BYTES).decode(errors="replace")
-    return ""

@@ -15,6 +15,8 @@ from holdfast.model.spec import Spec
 TRIED_KEY = "tried"
 # A record has this key if the application was first deployed by a version of Holdfast after 1.0.
 AFTER_1_0_KEY = "after_1_0"
+# A record has this key if none of the application's releases was made by a version that ignored .gitignore.
+AFTER_1_1_KEY = "after_1_1"
 
 
 def release_file(folder: Path, layer: str) -> Path:

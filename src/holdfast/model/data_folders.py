@@ -37,6 +37,11 @@ class DataFolderOptions(Section):
         description="Files and folders in `source` that stay out of releases: [.env, '*.sqlite3', /media]. A pattern "
         "with a / is a path from the top of the source. Others match a name in any folder.",
     )
+    include: tuple[str, ...] = Field(
+        default=(),
+        description="Files and folders in `source` that go into releases although git ignores them: "
+        "[/vendor, /dist]. The patterns are those of `exclude`, which wins.",
+    )
     volumes: dict[ImagePath, Literal["shared", "local", "temporary"]] = Field(
         default_factory=dict,
         description="The container's data folders and their kinds: {/data: shared}. A `shared` folder is the same on "

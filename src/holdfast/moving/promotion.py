@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path, PurePosixPath
 
-from holdfast.design.load import IGNORED_NAMES, MAX_SOURCE_FILES, FileIds
+from holdfast.design.project_folder import IGNORED_NAMES, MAX_SOURCE_FILES, FileIds
 from holdfast.host import files, records
 from holdfast.model.stored_keys import stored_keys
 from holdfast.runner.errors import RunError

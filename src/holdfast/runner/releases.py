@@ -20,7 +20,7 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
-from holdfast.design.release_records import AFTER_1_0_KEY, TRIED_KEY, release_file
+from holdfast.design.release_records import AFTER_1_0_KEY, AFTER_1_1_KEY, TRIED_KEY, release_file
 from holdfast.host.errors import HostError
 from holdfast.host.files import move, remove, replace, temporary_folder
 from holdfast.model.recipe import split_release_name
@@ -181,9 +181,10 @@ class Releases:
         record: dict[str, Any] = {"digest": history[-1], "line": list(history)}
         if not self.history(layer):
             record[TRIED_KEY] = True
-        # Mark a new record as created after Holdfast 1.0, and keep that mark on an existing record.
-        if not file.exists() or AFTER_1_0_KEY in _read_record(file):
-            record[AFTER_1_0_KEY] = True
+        # A new record gets these marks, and an existing one keeps those that it has.
+        for key in (AFTER_1_0_KEY, AFTER_1_1_KEY):
+            if not file.exists() or key in _read_record(file):
+                record[key] = True
         self._write(file, record)
 
     def history_before_rollback(self, layer: str) -> tuple[str, ...]:

@@ -2,7 +2,7 @@
 
 import secrets
 import string
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from pathlib import Path
 
@@ -42,6 +42,7 @@ from holdfast.runner.authority import (
     renew_authority,
 )
 from holdfast.runner.folder import VAULT_FILE, FolderChangedError
+from holdfast.runner.key_leaks import refuse_master_keys
 from holdfast.runner.vault_file import VaultError, merging_changes, read_values
 from holdfast.runner.version import OBSOLETE_VERSION
 
@@ -290,6 +291,15 @@ class Vault:
             and not name.startswith((f"{PUBLIC_KEY_PREFIX}/", STAGING_PREFIX, LIVE_IMPORT_PREFIX, FIRST_LAYER_PREFIX))
         }
 
+    def refuse_leaks(self, paths: Iterable[Path]) -> None:
+        """Raise RunError if one of the files, which are about to be sent, has the recovery key or a CA's key."""
+        ca_keys = {
+            f"the key {name}": text
+            for name, text in self._values.items()
+            if name.startswith((CA, BROWSER_CA)) and name.endswith(".key")
+        }
+        refuse_master_keys(paths, self._values.get(RECOVERY, ""), ca_keys)
+
     @property
     def is_new(self) -> bool:
         """Whether no cluster has been applied with this vault yet. It may still hold operator-supplied secrets."""
@@ -327,9 +337,11 @@ class Vault:
     def _read_user_file(self, secret: Secret) -> str:
         path = self.path.parent.parent / secret.file
         try:
-            return read_small_text(path)
+            text = read_small_text(path)
         except SourceError as error:
             raise VaultError(f"{path} {error.message}") from error
+        self.refuse_leaks((path.resolve(),))
+        return text
 
     def _ensure_authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:
         pair = self._stored_pair(name)

@@ -3,7 +3,9 @@
 import asyncio
 from pathlib import Path
 
+from holdfast.design.errors import SourceError
 from holdfast.design.load import recipe_of, release_of, tree_of
+from holdfast.design.project_folder import SourceFiles
 from holdfast.model.aliases import respell_command
 from holdfast.model.recipe import split_release_name
 from holdfast.model.spec import Source, Spec
@@ -13,6 +15,7 @@ from holdfast.runner.host_keys import record_host_keys
 from holdfast.runner.operation import Operation, refuse_takeovers
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
+from holdfast.runner.vault import Vault
 from holdfast.views.changes import plan_lines, removal_lines, step_lines
 from holdfast.views.terminal import confirm, on_interrupt, say, show
 from holdfast.workflows.clusters import refuse_during_live_import
@@ -98,7 +101,7 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
     """Print a notice for each application whose source directory or build differs from the live release."""
     releases = Releases.beside(file)
     for source in spec.sources.values():
-        if releases.history(source.name) and release_of(file, spec, source) != source.digest:
+        if releases.history(source.name) and _differs_from_release(file, spec, source):
             command = f"holdfast release{release_argument(spec, source.name)}"
             live_release = f"the live release ({source.digest[:12]})"
             if recipe := recipe_of(file, spec, source):
@@ -108,6 +111,14 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
                 say(f"{source.path}: its {inputs} changed after {live_release} was built: run {command}")
             else:
                 say(f"{source.path} differs from {live_release}: run {command} to deploy it")
+
+
+def _differs_from_release(file: Path, spec: Spec, source: Source) -> bool:
+    try:
+        return release_of(file, spec, source) != source.digest
+    except SourceError:
+        # Only the next release needs the folder, and it will say what is wrong.
+        return True
 
 
 def release_argument(spec: Spec, layer: str) -> str:
@@ -128,7 +139,14 @@ def store_release(file: Path, spec: Spec, source: Source) -> None:
         # Looking up the path verifies the archive's checksum.
         Releases.beside(file).archive_path(files_digest)
     else:
-        Releases.beside(file).store(files_digest, lambda: tree_of(file, spec, source))
+        Releases.beside(file).store(files_digest, lambda: _files_to_send(file, spec, source))
+
+
+def _files_to_send(file: Path, spec: Spec, source: Source) -> SourceFiles:
+    """Return the files of a source. Raises RunError if one of them has a key that opens the whole cluster."""
+    files = tree_of(file, spec, source)
+    Vault.beside(file).refuse_leaks(path for _, path, _ in files)
+    return files
 
 
 def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
@@ -152,7 +170,7 @@ def build_missing_artifacts(cluster: Cluster) -> None:
                 # a warning: the live release may have the same obstacle, and a failed release is rolled back.
                 say(message)
             say(f"building {source.path}: {recipe.what}")
-            asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
+            asyncio.run(cluster.build(source.name, recipe, source.digest, _files_to_send(file, spec, source)))
 
 
 def remove_from_servers(cluster: Cluster, yes: bool) -> None:

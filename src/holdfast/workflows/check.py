@@ -6,11 +6,12 @@ from pathlib import Path
 
 from holdfast.design.design import Design
 from holdfast.design.failures import failure_findings
-from holdfast.design.load import weaknesses
+from holdfast.design.load import list_undecided_paths, weaknesses
+from holdfast.design.project_folder import format_paths
 from holdfast.design.references import reference_findings
 from holdfast.design.refusals import read_source_tree
 from holdfast.design.site_findings import site_findings
-from holdfast.model.finding import Finding
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.grouping import group_by_key
 from holdfast.views.terminal import say
 from holdfast.views.text import counted
@@ -54,6 +55,10 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
     for name in spec.sources:
+        if ignored_paths := list_undecided_paths(file, spec, spec.sources[name]):
+            message = f"what git ignores is not deployed: {format_paths(ignored_paths)}"
+            remedy = "list what the site needs under `include`, or write `include: []`"
+            yield Finding(message, f"layers.{name}.source", remedy, Severity.LOW)
         if tree := read_source_tree(file, spec, name):
             yield from design.components[design.member_name_for(name)].releases.weaknesses(
                 spec, spec.layers[name], tree

@@ -11,7 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from holdfast.design.design import Design, make_design
-from holdfast.design.load import source_digest, source_files
+from holdfast.design.load import source_digest
+from holdfast.design.project_folder import ProjectFolder
 from holdfast.drills.faults.targets import is_additional_layer, members_offering
 from holdfast.drills.maintenance import ChangeCallback, Maintenance
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
@@ -170,8 +171,8 @@ class _ApplicationMaintenance:
         with TemporaryDirectory() as folder_name:
             folder = Path(folder_name)
             populate(digest, folder)
-            new_digest = source_digest(folder)
-            Releases.beside(self.file).store(new_digest, lambda: source_files(folder))
+            new_digest = source_digest(ProjectFolder(folder))
+            Releases.beside(self.file).store(new_digest, ProjectFolder(folder).list_files)
         # A release's name also identifies its dependencies, which stay the same.
         _, dependencies_digest = split_release_name(digest)
         return release_name(new_digest, dependencies_digest)
