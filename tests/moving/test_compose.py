@@ -10,6 +10,10 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
+from holdfast.design.design import make_design
+from holdfast.design.load import load
+from holdfast.design.project_folder import ProjectFolder
+from holdfast.design.references import find_reference_problems
 from holdfast.model.errors import KnownError
 from holdfast.moving.compose.translation import Translation, translate
 from holdfast.moving.compose.variables import Variables
@@ -24,7 +28,7 @@ LOGIN, ADDRESS = "@@DB_USER@@:@@DB_PASSWORD@@", "@@DB_HOST@@:@@DB_PORT@@"
 
 def translate_services(folder: Path, *services: str) -> Translation:
     (folder / "compose.yaml").write_text("services:\n" + "".join(f"  {service}\n" for service in services))
-    return translate([folder / "compose.yaml"], folder, "", {})
+    return translate([folder / "compose.yaml"], ProjectFolder(folder), folder, "", {})
 
 
 def run_init(desk: Desk, example: str, *options: str) -> tuple[dict[str, Any], str]:
@@ -66,7 +70,7 @@ def test_a_makers_file_becomes_a_cluster_file_without_its_passwords(desk: Desk) 
             "SITE_URL": "https://wiki.example.org/",
             "SMTP_PASSWORD": "@@SMTP_PASSWORD@@",
             "WEBHOOK": "@@WEBHOOK@@",
-            "TITLE": "Our wiki",
+            "TITLE": "@@TITLE@@",
         },
         "secrets": ["SESSION_SECRET"],
     }
@@ -86,9 +90,7 @@ def test_the_printed_commands_set_all_secrets_that_the_file_needs(desk: Desk) ->
     for command in sorted(set(re.findall(r"holdfast (secret set \w+ --app \w+)", output))):
         desk.monkeypatch.setattr("sys.stdin", StringIO("value"))
         assert desk.holdfast(*command.split(), "--file", "wiki/cluster.yaml")[0] == 0
-    # With a vault, an unknown reference is an error.
-    assert Path("wiki/.holdfast/vault.json").exists()
-    assert desk.holdfast("check", "--file", "wiki/cluster.yaml")[0] == 0
+    assert find_reference_problems(make_design(load(Path("wiki/cluster.yaml")))) == []
 
 
 def test_a_template_of_coolify_is_placed_on_the_given_servers(desk: Desk) -> None:
@@ -252,7 +254,9 @@ def test_extends_and_overrides_are_merged(tmp_path: Path) -> None:
     (tmp_path / "base.yaml").write_text("services: {base: {image: web, command: one, environment: [A=1, B=1, C=1]}}")
     (tmp_path / "more.yaml").write_text("services: {web: {command: [two], environment: {C: 3.10}, ports: [81]}}")
     translate_services(tmp_path, "web: {extends: {file: base.yaml, service: base}, environment: {B: 2}}")
-    web = translate([tmp_path / "compose.yaml", tmp_path / "more.yaml"], tmp_path, "", {}).layers["web"]
+    web = translate(
+        [tmp_path / "compose.yaml", tmp_path / "more.yaml"], ProjectFolder(tmp_path), tmp_path, "", {}
+    ).layers["web"]
     assert (web["command"], web["port"], web["environment"]) == ("two", 81, {"A": "1", "B": "2", "C": "3.10"})
 
 
@@ -291,7 +295,7 @@ def test_what_cannot_work_gets_a_reason(tmp_path: Path, services: tuple[str, ...
 
 @pytest.mark.parametrize("service", ["web: {environment: {A: [hunter}", "web: hunter", "web: {extends: web}"])
 def test_a_broken_file_is_refused_without_quoting_it(tmp_path: Path, service: str) -> None:
-    with pytest.raises(KnownError, match="docker compose config") as refusal:
+    with pytest.raises(KnownError, match=r"compose\.yaml") as refusal:
         translate_services(tmp_path, service)
     assert "hunter" not in str(refusal.value)
 

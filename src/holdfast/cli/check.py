@@ -11,6 +11,7 @@ from holdfast.design.load import explain
 from holdfast.design.references import refuse_unknown_references
 from holdfast.design.refusals import refuse_unsafe_applications
 from holdfast.model.finding import Finding, Severity
+from holdfast.runner.vault import Vault
 from holdfast.views.failures import failure_lines
 from holdfast.views.findings import findings_lines
 from holdfast.views.tables import explain_lines
@@ -31,9 +32,9 @@ def check(
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
     refuse_tracked_state(state_folder(file))
-    # The cluster file may refer to secrets, which are stored in the vault. Without the vault (as in CI), a reference
-    # to an unknown name may still be valid, so it is reported as a finding instead of an error.
-    if (file.parent / ".holdfast/vault.json").exists():
+    # The cluster file may refer to secrets, which are stored in the vault. Without the vault (as in CI), or before
+    # the first apply, a reference to an unknown name may still become valid, so it is only a finding.
+    if not Vault.beside(file).is_new:
         refuse_unknown_references(file, design)
     refuse_unsafe_applications(file, design)
     spec = design.spec

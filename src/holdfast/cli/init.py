@@ -10,11 +10,11 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import FileOption
-from holdfast.cli.init_backup import BACKUP_URL_FORMS, read_backup_destination
+from holdfast.cli.init_backup import BACKUP_URL_FORMS, HOST_KEYS_FILE, read_backup_destination
 from holdfast.cli.interview import interview
 from holdfast.design.planning.answers import Answers
-from holdfast.design.planning.first_file import LAB_VIP, Servers, lab_servers
-from holdfast.design.planning.prices import load_prices
+from holdfast.design.planning.first_file import BACKUP_KEY_FILE, LAB_VIP, TOKEN_FILE, Servers, lab_servers
+from holdfast.design.planning.prices import PRICES_FILE, load_prices
 from holdfast.design.planning.reading import ANSWERS_FILE, interpret_answers, load_answers, validate_answer
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.fields import FieldError, check_address, check_app_domain, check_network, quote_input
@@ -22,6 +22,7 @@ from holdfast.views.terminal import on_interrupt, read_answer
 from holdfast.workflows.clusters import CLUSTER_FILE
 from holdfast.workflows.compose import translate_compose_files
 from holdfast.workflows.init import plan_first_file
+from holdfast.workflows.new_files import refuse_links
 from holdfast.workflows.project import (
     Destination,
     ProjectKind,
@@ -75,6 +76,8 @@ def init(
     wants_planner = answers or answer or ask
     if wants_planner and (compose or kind or domain or backup):
         raise UsageError("--compose, --kind, --domain and --backup cannot be used with --ask, --answer or --answers")
+    # These files are read before they are written.
+    refuse_links(file.parent, (file.name, ANSWERS_FILE, PRICES_FILE, TOKEN_FILE, BACKUP_KEY_FILE, HOST_KEYS_FILE))
     project = None
     # Answers saved by an earlier run take precedence over a project in the folder, unless --kind is given.
     if not (compose or wants_planner) and (kind or not (file.parent / ANSWERS_FILE).exists()):

@@ -5,13 +5,14 @@ import sys
 from getpass import getpass
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.design.planning.first_file import BACKUP_KEY_FILE
 from holdfast.model.errors import UsageError
 from holdfast.moving.compose.layer import Options
 from holdfast.views.terminal import say
+from holdfast.workflows.new_files import write_files
 
 BACKUP_URL_FORMS = "s3://ACCESS_KEY@ENDPOINT/BUCKET or sftp://USER@SERVER/PATH"
-KEY_FILE, HOST_KEYS_FILE = "backup.key", "backup.known_hosts"
+HOST_KEYS_FILE = "backup.known_hosts"
 _ADDRESS = re.compile(r"(s3|sftp)://([\w.-]+)@([\w.:-]+)(/[\w./-]*\w)/?")
 
 
@@ -26,22 +27,22 @@ def read_backup_destination(address: str, folder: Path) -> Options | None:
         # The message does not quote the address, because the address may contain a password.
         raise UsageError(f"--backup: write {BACKUP_URL_FORMS}, without a password")
     scheme, user, server, path = match.groups()
-    key_file = folder / KEY_FILE
+    key_file = folder / BACKUP_KEY_FILE
     if scheme == "sftp":
         if not key_file.exists() or not (folder / HOST_KEYS_FILE).exists():
             raise UsageError(
                 f"save the private SSH key as {key_file} and the output of ssh-keyscan as {HOST_KEYS_FILE}, "
                 "and repeat this command"
             )
-        key_files = {"key": KEY_FILE, "known_hosts": HOST_KEYS_FILE}
+        key_files = {"key": BACKUP_KEY_FILE, "known_hosts": HOST_KEYS_FILE}
         return {"sftp": {"server": server, "user": user, "path": path, **key_files}}
     if not key_file.exists():
         secret = getpass("The bucket's secret key: ").strip() if sys.stdin.isatty() else ""
         if not secret:
             raise UsageError(f"save the bucket's secret key as {key_file}, and repeat this command")
-        files.replace(key_file.resolve(), f"{secret}\n", 0o600)
+        write_files(folder, {BACKUP_KEY_FILE: f"{secret}\n"}, mode=0o600)
         say(f"wrote {key_file}. Keep it out of git.")
-    bucket = {"endpoint": server, "bucket": path[1:], "access_key": user, "secret_key": KEY_FILE}
+    bucket = {"endpoint": server, "bucket": path[1:], "access_key": user, "secret_key": BACKUP_KEY_FILE}
     # An endpoint such as s3.eu-central-1.amazonaws.com contains the region.
     if region_match := re.fullmatch(r"s3\.([\w-]+)\.[\w-]+\.[\w.]+", server):
         bucket["region"] = region_match[1]

@@ -129,15 +129,15 @@ class _FatalSyntaxError(Exception):
 
 
 @lru_cache(maxsize=32)
-def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
+def read(text: str, file: str, allows_merge_keys: bool = False) -> tuple[Node | None, tuple[LocatedError, ...]]:
     """Return the root node (None if there is none or parsing fails) and all syntax errors.
 
     The parser is slow, and a command often reads one text several times. The result is therefore cached, and
-    callers must not change the nodes.
+    callers must not change the nodes. With ``allows_merge_keys``, the key << is left for the caller to resolve.
     """
     try:
         _reject_unsafe_characters(text)
-        builder = _Builder(text)
+        builder = _Builder(text, allows_merge_keys)
         root = builder.read_document()
     except _FatalSyntaxError as error:
         tab_errors = _tab_errors(text, file)
@@ -298,7 +298,8 @@ def _opening_line_note(error: MarkedYAMLError, at: Mark) -> str:
 class _Builder:
     """Builds nodes from the parser's events, limiting depth and size so that no input can exhaust the machine."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, allows_merge_keys: bool = False) -> None:
+        self._allows_merge_keys = allows_merge_keys
         self.errors: list[tuple[Mark, str, str]] = []
         self._events = _parse_events(text)
         self._anchors: dict[str, Node] = {}
@@ -343,7 +344,8 @@ class _Builder:
         if match := _FORBIDDEN_CHARACTER.search(text):
             self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
-        return Node(at, parse_scalar(text) if event.style is None else text, written=text)
+        # A long text counts as several values, or aliases could repeat it until the memory is full.
+        return Node(at, parse_scalar(text) if event.style is None else text, 1 + len(text) // 200, text)
 
     def _read_sequence(self, at: Mark, depth: int) -> Node:
         items = tuple(self._read_node(event, depth + 1) for event in self._events_until(SequenceEndEvent))
@@ -363,7 +365,7 @@ class _Builder:
         # A key is always used as written. If it has a forbidden character, an error is recorded and the key is "".
         name = self._read_scalar(event, at).written
         node = self._read_node(next(self._events), depth + 1)
-        if name == "<<" and event.style is None:
+        if name == "<<" and event.style is None and not self._allows_merge_keys:
             hint = "to reuse a value, give it an anchor (&name) and refer to it with an alias (*name)"
             self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
         # Inside { }, YAML reads "key:value" as a key without a value. Report the missing space, and split the text.
@@ -392,4 +394,4 @@ class _Builder:
     def _count_nodes(self, at: Mark, node_count: int) -> None:
         self._node_count += node_count
         if self._node_count > MAX_NODES:
-            raise _FatalSyntaxError(at, f"more than {MAX_NODES} values: this is not a cluster file")
+            raise _FatalSyntaxError(at, f"more than {MAX_NODES} values", "each alias counts as all that it repeats")

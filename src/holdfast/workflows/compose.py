@@ -12,20 +12,26 @@ from ruamel.yaml.comments import CommentedSeq
 from holdfast.components.app.shared_folders import find_sqlite_variable
 from holdfast.design.errors import SpecError
 from holdfast.design.planning.first_file import (
+    BACKUP_KEY_FILE,
     MIN_SERVERS,
+    TOKEN_FILE,
     Servers,
     backup_hosts,
     first_file,
     lab_servers,
     place_layers,
 )
-from holdfast.model.errors import KnownError
+from holdfast.design.project_folder import STATE_FOLDER, ProjectFolder, file_id, real_path
+from holdfast.model.parts import operator_secret
+from holdfast.model.tree import is_excluded
 from holdfast.moving.compose.layer import Options
 from holdfast.moving.compose.translation import EXAMPLE_DOMAIN, translate
-from holdfast.moving.project.folder import read_project
+from holdfast.moving.project.folder import anchor_pattern, read_project
+from holdfast.runner.vault import Vault
 from holdfast.views.terminal import say, show
 from holdfast.workflows.clusters import open_design
 from holdfast.workflows.init import cluster_name
+from holdfast.workflows.new_files import write_files
 
 
 def translate_compose_files(
@@ -44,7 +50,21 @@ def translate_compose_files(
     Returns True if nothing is known to prevent an apply. Raises KnownError, and writes nothing, if one of the files
     exists.
     """
-    translation = translate(_with_override(compose_files), file.parent, domain, os.environ)
+    reader = _find_project(compose_files[0], file)
+    translation = translate(_with_override(compose_files, reader), reader, file.parent, domain, os.environ)
+    for name, options in translation.layers.items():
+        if "source" in options:
+            project = read_project(file.parent / options["source"])
+            exclude = project.list_exclusions()
+            exclude += [
+                anchor_pattern(path[1:]) for path in options.get("exclude", ()) if not is_excluded(path[1:], exclude)
+            ]
+            options["exclude"] = exclude
+            options["include"], note = project.choose_ignored_files(options)
+            if note:
+                translation.report.add(f"{name}.build", note)
+            elif not options["include"]:
+                del options["include"]
     sites = [options for options in translation.layers.values() if "domains" in options]
     is_at_lab_address = bool(lab_address) and [site["domains"] for site in sites] == [[EXAMPLE_DOMAIN]]
     if is_at_lab_address:
@@ -56,15 +76,13 @@ def translate_compose_files(
     footer_lines = (f"Translated from {compose_files[0].name}.", *report_lines)
     footer = "".join(f"{_as_comment(line)}\n" for line in footer_lines)
     cluster_servers = servers or lab_servers(MIN_SERVERS)
-    for options in translation.layers.values():
-        if "source" in options:
-            options["exclude"] = read_project(file.parent / options["source"]).list_exclusions()
     layers_text = format_layers(complete_layers(translation.layers, cluster_servers, offsite))
     if is_at_lab_address:
         layers_text = layers_text.replace(EXAMPLE_DOMAIN, lab_address)
     text = f"{first_file(cluster_name(file), cluster_servers, layers=layers_text)}\n{footer}"
-    _create_files({file: text} | {file.parent / path: content for path, content in translation.files.items()})
+    write_files(file.parent, {file.name: text} | translation.files)
     show("\n".join(report_lines))
+    _store_secrets(file, translation.secret_values)
     say(f"wrote {file}, including the notes above. From now on, edit that file: the Compose file is not read again.")
     if not servers:
         say("The file uses lab addresses: list your servers under `hosts`, and set `vip` to an unused address.")
@@ -79,13 +97,31 @@ def translate_compose_files(
     return not translation.report.obstacles
 
 
-def _with_override(files: Sequence[Path]) -> Sequence[Path]:
+def _find_project(compose_file: Path, file: Path) -> ProjectFolder:
+    """Return the folder of the cluster file if the Compose file is in it or below it, and otherwise that file's."""
+    folder, cluster_folder = real_path(compose_file.absolute().parent), real_path(file.parent)
+    keys = (cluster_folder / name for name in (BACKUP_KEY_FILE, TOKEN_FILE))
+    private = frozenset(file_id(key.stat()) for key in keys if key.exists())
+    return ProjectFolder(cluster_folder if folder.is_relative_to(cluster_folder) else folder, private)
+
+
+def _with_override(files: Sequence[Path], reader: ProjectFolder) -> Sequence[Path]:
     """If only one file is given, add its override file (compose.override.yaml), as Compose does."""
     override = files[0].with_name(f"{files[0].stem}.override{files[0].suffix}")
-    if len(files) > 1 or not override.is_file():
+    if len(files) > 1 or not reader.find_file(override.absolute()):
         return files
     say(f"reading {override} too")
     return (*files, override)
+
+
+def _store_secrets(file: Path, values: Mapping[tuple[str, str], str]) -> None:
+    if values:
+        vault = Vault.beside(file)
+        for (layer, name), value in values.items():
+            vault.set_operator_secret(operator_secret(layer, name).name, value)
+        vault.save()
+        names = ", ".join(sorted({name for _, name in values}))
+        say(f"These values are now secrets in {STATE_FOLDER}/, which git ignores: {names}.")
 
 
 def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Options | None) -> dict[str, Options]:
@@ -149,11 +185,3 @@ def _on_one_line(value: object) -> object:
 
 def _as_comment(line: str) -> str:
     return textwrap.fill(line, 118, initial_indent="# ", subsequent_indent="#   ", break_on_hyphens=False)
-
-
-def _create_files(texts: Mapping[Path, str]) -> None:
-    if existing := next((path for path in texts if os.path.lexists(path)), None):
-        raise KnownError(f"{existing} already exists, and nothing was written. Move it away, or use another folder")
-    for path, text in texts.items():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, encoding="utf-8")

@@ -1,6 +1,5 @@
 """Plan a first cluster file from the user's answers, and write it with a sample application."""
 
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -33,6 +32,7 @@ from holdfast.views.proposal import proposal_lines
 from holdfast.views.terminal import say, show
 from holdfast.views.text import format_list
 from holdfast.workflows.clusters import open_design
+from holdfast.workflows.new_files import refuse_foreign_state, write_files
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
 # The files of the sample application for each runtime. {root} stands for the document root.
@@ -95,22 +95,25 @@ def _save_answers(file: Path, answers: Answers) -> None:
         saved_answers = load_answers(file)
     except SpecError:
         saved_answers = None
-    if saved_answers != answers:
-        (file.parent / ANSWERS_FILE).write_text(format_answers_file(answers), encoding="utf-8")
+    texts = {ANSWERS_FILE: format_answers_file(answers)} if saved_answers != answers else {}
     if not (file.parent / PRICES_FILE).exists():
-        (file.parent / PRICES_FILE).write_text(PRICES)
+        texts[PRICES_FILE] = PRICES
+    write_files(file.parent, texts, replaceable=(ANSWERS_FILE,))
 
 
 def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Servers | None) -> None:
     spec = check_generated_file(text)
     if spec.edge.announce and not (file.parent / TOKEN_FILE).exists():
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
-    file.write_text(add_stamp(text), encoding="utf-8")
-    folders = {file.parent / name: app for name, app in app_folders(answers).items()}
-    say(f"wrote {file}, which deploys the code in {format_list([f'{path}/' for path in folders])}.")
+    refuse_foreign_state(file.parent)
+    texts, folders = {file.name: add_stamp(text)}, app_folders(answers)
     for folder, app in folders.items():
-        if not folder.exists():
-            _write_sample(folder, app.software.sample, app.layout.root)
+        if not (file.parent / folder).exists():
+            texts |= {
+                f"{folder}/{name}": sample for name, sample in _read_sample(app.software.sample, app.layout.root)
+            }
+    write_files(file.parent, texts, replaceable=(file.name,))
+    say(f"wrote {file}, which deploys the code in {format_list([f'{file.parent / name}/' for name in folders])}.")
     commands_without_servers = (
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= MAX_LAB_HOSTS else "holdfast show design"
     )
@@ -119,13 +122,14 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
     say(f"Next: holdfast check; {'holdfast plan' if servers else commands_without_servers}")
 
 
-def _write_sample(folder: Path, sample: str, root: str) -> None:
+def _read_sample(sample: str, root: str) -> Iterator[tuple[str, str]]:
+    """Yield the relative name and the text of each file of a sample application."""
     if sample == WORDPRESS.name:
-        shutil.copytree(WORDPRESS, folder)
+        for path in filter(Path.is_file, WORDPRESS.rglob("*")):
+            yield path.relative_to(WORDPRESS).as_posix(), path.read_text(encoding="utf-8")
     for name in SAMPLE_FILES.get(sample, ()):
-        path = folder / name.format(root=root)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
+        path = Path(name.format(root=root))
+        yield path.as_posix(), (files(planning) / f"templates/{path.name}.sample").read_text(encoding="utf-8")
 
 
 def check_generated_file(text: str) -> Spec:

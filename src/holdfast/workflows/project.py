@@ -1,7 +1,7 @@
 """Write a first cluster file for the project in its folder, and say what was found and assumed."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -32,6 +32,7 @@ from holdfast.views.text import join_names
 from holdfast.workflows.clusters import open_design
 from holdfast.workflows.compose import complete_layers, format_layers
 from holdfast.workflows.init import check_generated_file, cluster_name
+from holdfast.workflows.new_files import find_obstacle, refuse_foreign_state, write_files
 
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 
@@ -120,10 +121,14 @@ def plan_project(project: Project, kind: ProjectKind, addresses: tuple[str, ...]
 
 
 def refuse_existing_file(file: Path) -> None:
-    """Raise KnownError if the cluster file exists, unless `init` wrote it and it was neither edited nor applied."""
+    """Raise KnownError if the cluster file exists, unless `init` wrote it and it was neither edited nor applied.
+
+    The state of another cluster is refused too.
+    """
     was_applied = os.path.lexists(file.parent / ".holdfast/vault.json")
     if os.path.lexists(file) and (was_applied or not is_unedited(cluster_text(file))):
         raise KnownError(f"{file} already exists, so init did not overwrite it. Next: holdfast check")
+    refuse_foreign_state(file.parent)
 
 
 def write_project_files(project: Project, kind: ProjectKind, file: Path, destination: Destination) -> bool:
@@ -140,8 +145,9 @@ def write_project_files(project: Project, kind: ProjectKind, file: Path, destina
         plan.to_do.append("Backups stay on the servers. Add off-site storage: see docs/how-to/backups.md.")
     text = first_file(cluster_name(file), servers, layers=format_layers(layers), edge_options=edge_options)
     check_generated_file(text)
-    new_names = _create_missing_files(project.folder, plan.new_files)
-    file.write_text(add_stamp(text), encoding="utf-8")
+    new_names = _choose_new_files(file.parent, plan.new_files)
+    texts = {name: plan.new_files[name] for name in new_names}
+    write_files(file.parent, texts | {file.name: add_stamp(text)}, replaceable=(file.name,))
     show(_format_report(plan))
     say(f"wrote {join_names([str(file), *new_names])}. The cluster's keys will be in .holdfast/, which git ignores.")
     try:
@@ -172,20 +178,16 @@ def _plan_domain(plan: Plan, destination: Destination) -> Sequence[str]:
     return (f"acme: hostmaster@{domain}",)
 
 
-def _create_missing_files(folder: Path, texts: Mapping[str, str]) -> list[str]:
-    """Create the files that do not exist, and return their names."""
+def _choose_new_files(folder: Path, names: Iterable[str]) -> list[str]:
+    """Return the names of the files that can be created, and say why the others cannot."""
     new_names = []
-    for name, text in texts.items():
-        path = folder / name
-        if os.path.lexists(path):
+    for name in names:
+        if os.path.lexists(folder / name):
             say(f"{name} exists, and stays as it is.")
-            continue
-        if not path.resolve().is_relative_to(folder):
-            say(f"{name} was not written, because its path leads out of this folder.")
-            continue
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text, encoding="utf-8")
-        new_names.append(name)
+        elif obstacle := find_obstacle(folder, name):
+            say(f"{name} was not written: {obstacle}.")
+        else:
+            new_names.append(name)
     return new_names
 
 

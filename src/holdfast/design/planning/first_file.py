@@ -28,6 +28,7 @@ MIN_SERVERS, SERVERS_FOR_TWO_FAILURES = 3, 5
 USUAL_RTO_S = 30.0
 _LAB_PREFIX, _LAB_STANDBY_PREFIX = "10.77.0", "10.78.0"
 LAB_VIP = f"{_LAB_PREFIX}.100"
+BACKUP_KEY_FILE = "backup.key"
 TOKEN_FILE = "provider.token"  # noqa: S105 (a file name, not a token)
 # These answers are used if the user gives none.
 DEFAULT_ANSWERS = interpret_answers({"software": "python", "uploads": "none", "hosting": "own"})

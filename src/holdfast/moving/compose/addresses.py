@@ -18,7 +18,7 @@ _HOST_KEYS = "host|server|data source"
 def _address_pattern(target: Service) -> re.Pattern[str]:
     """Return the pattern of a service's address in a URL, a connection string, a list or by itself."""
     return re.compile(
-        rf"(?:(?P<scheme>[a-z][\w+:]*://)(?P<login>[^\s/]*@)?|(?P<key>(?i:{_HOST_KEYS})=)|(?<![^\s,(=\"']))"
+        rf"(?:(?P<scheme>[a-z][\w+:]{{,40}}://)(?P<login>[^\s/]*@)?|(?P<key>(?i:{_HOST_KEYS})=)|(?<![^\s,(=\"']))"
         rf"(?P<host>{target.host_pattern})(?::(?P<port>\d+))?(?=$|[\s/?,;)\"'])"
     )
 

@@ -5,14 +5,16 @@ import re
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from holdfast.design.plain_secrets import has_secret
+from holdfast.design.project_folder import ProjectFolder, real_path
 from holdfast.model.fields import FieldError, check_command
 from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.roles import Application, health_url, runs_once
-from holdfast.moving.compose.services import Mount, Service
+from holdfast.moving.compose.services import OUTSIDE_PROJECT, Mount, Service
 from holdfast.moving.compose.variables import SECRET_MARK, Variables
 
 Options = dict[str, Any]
@@ -45,10 +47,12 @@ _REASONS_BY_IGNORED_KEY = {
 class Project:
     """The Compose project that is being translated, and the output collected so far.
 
+    - ``reader``: decides which paths belong to the project.
     - ``folder`` and ``cluster_folder``: where the Compose file is, and where the cluster file goes.
     - ``files``: the texts of the files to write, by their paths relative to ``cluster_folder``.
     """
 
+    reader: ProjectFolder
     folder: Path
     cluster_folder: Path
     services: Sequence[Service]
@@ -58,7 +62,7 @@ class Project:
 
     def relative_path(self, path: Path) -> str:
         """Return a path relative to the folder of the cluster file."""
-        return os.path.relpath(path.resolve(), self.cluster_folder.resolve())
+        return os.path.relpath(real_path(path), real_path(self.cluster_folder))
 
     def add_file(self, app: Application, target: str, text: str) -> str:
         """Plan a new file that appears at ``target`` in an application's containers, and return its path."""
@@ -112,7 +116,9 @@ def _image_options(service: Service, project: Project) -> Options:
     if build:
         build = {"context": build} if isinstance(build, str) else build
         context, build_file = project.folder / build.get("context", "."), build.get("dockerfile", "Dockerfile")
-        if (context / build_file).is_file() or not image:
+        if not project.reader.resolve(context) or not ProjectFolder(context).resolve(build_file):
+            project.report.add(f"{service.name}.build", OUTSIDE_PROJECT, is_obstacle=not image)
+        elif project.reader.find_file(context / build_file) or not image:
             for key in sorted(build.keys() - {"context", "dockerfile"}):
                 project.report.add(
                     f"{service.name}.build.{key}",
@@ -120,7 +126,8 @@ def _image_options(service: Service, project: Project) -> Options:
                 )
             project.report.add(f"{service.name}.build", "Podman needs the registry's name in each FROM line")
             return {"source": project.relative_path(context), "image": os.path.normpath(build_file)}
-        project.report.add(f"{service.name}.build", f"{build_file} does not exist, so `image` is pulled instead")
+        else:
+            project.report.add(f"{service.name}.build", f"{build_file} does not exist, so `image` is pulled instead")
     if not re.fullmatch(r"\w.*[^/:]", image) or "/:" in image:
         project.report.add(
             f"{service.name}.image",
@@ -183,7 +190,7 @@ def _translate_command(app: Application, service: Service, options: Options, pro
         options["settings"][target] = project.add_file(app, target, argv[-1])
         argv[-1] = f". {target}"
     if any(map(SECRET_MARK.search, argv)) or has_secret(text):
-        reason = "left out, because it contains a password: pass the password in a variable"
+        reason = "left out, because it contains a password or a value from .env: pass that in a variable"
         project.report.add(place, reason, is_obstacle=True)
         return ""
     if argv and re.match("[^/-].*/", argv[0]):
@@ -229,31 +236,37 @@ def _add_helper(app: Application, helper: Service, options: Options, project: Pr
 def _add_mount(app: Application, service: Service, mount: Mount, options: Options, project: Project) -> None:
     """Add a mount to the ``volumes`` or the ``settings`` in ``options``."""
     place, report = f"{service.name}.{mount.key} ({mount.target})", project.report
-    path = project.folder / os.path.expanduser(mount.source)  # noqa: PTH111 (pathlib fails on an unknown user)
-    # If the source does not exist, guess from its name: app.conf and Caddyfile are files, but conf.d is a folder.
-    has_file_name = re.search(r"[^.]\.(?!d$)\w+$|file$", path.name)
-    is_file = mount.key in ("secrets", "configs") or (
-        mount.is_bind and not path.is_dir() and (path.exists() or has_file_name)
-    )
+    # In Compose such paths mean the server. Here they would mean the operator's computer.
+    path = None if mount.source.startswith("~") else project.reader.resolve(project.folder / mount.source)
+    # If the source is not there, guess from its name: app.conf and Caddyfile are files, but conf.d is a folder.
+    has_file_name = re.search(r"[^./]\.(?!d$)\w+$|file$", mount.source)
+    is_folder = path and os.path.isdir(path)  # noqa: PTH112 (Path.is_dir raises PermissionError)
+    file = path and project.reader.find_file(path)
+    is_file = mount.key in ("secrets", "configs") or (mount.is_bind and not is_folder and (file or has_file_name))
     if mount.source.endswith(("docker.sock", "podman.sock")):
         reason = "left out: there is no Docker socket, so whatever starts or watches containers cannot work"
         report.add(place, reason, is_obstacle=service is app.main)
     elif _HOST_PATH.fullmatch(mount.source) or mount.target in ("/etc/localtime", "/etc/timezone"):
         report.add(place, "left out: containers cannot mount the server's files or devices")
+    elif not mount.target.startswith("/") or ".." in mount.target.split("/"):
+        report.add(place, "left out: the path in the container must be absolute, and without ..", is_obstacle=True)
     elif mount.key == "tmpfs":
         options["volumes"][mount.target] = "temporary"
     elif mount.content is not None:
         options["settings"][mount.target] = project.add_file(app, mount.target, mount.content)
-    elif is_file and path.is_file():
-        options["settings"][mount.target] = project.relative_path(path)
+    elif is_file and file:
+        options["settings"][mount.target] = project.relative_path(file)
+    elif not path and mount.is_bind and (is_file or mount.is_read_only):
+        report.add(place, OUTSIDE_PROJECT, is_obstacle=True)
     elif is_file:
         report.add(
             place, "left out: its file does not exist. Create it, and add it under `settings`", is_obstacle=True
         )
     else:
         may_be_configuration = mount.is_bind and (mount.is_read_only or mount.target.startswith("/etc/"))
-        files = sorted(file for file in path.rglob("*") if file.is_file()) if may_be_configuration else []
-        if 0 < len(files) <= _MAX_SETTINGS_FILES:
+        found = path.rglob("*") if path and is_folder and may_be_configuration else ()
+        files = sorted(islice(filter(project.reader.find_file, found), _MAX_SETTINGS_FILES + 1))
+        if path and 0 < len(files) <= _MAX_SETTINGS_FILES:
             options["settings"] |= {
                 f"{mount.target}/{file.relative_to(path)}": project.relative_path(file) for file in files
             }

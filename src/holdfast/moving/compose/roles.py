@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from holdfast.model.errors import KnownError
 from holdfast.model.grouping import group_by_key
 from holdfast.moving.compose.addresses import addresses_in
 from holdfast.moving.compose.report import Report
@@ -43,6 +44,11 @@ class Application:
         """All services of this application."""
         return (self.main, *self.helpers)
 
+    @property
+    def is_private(self) -> bool:
+        """Whether Compose publishes its port on the loopback address only."""
+        return self.port in self.main.private_ports
+
     def uses(self, target: Service) -> bool:
         """Return whether this application depends on or addresses ``target``, a service that is not its own."""
         return target not in self.services and any(
@@ -68,6 +74,8 @@ def find_applications(services: Sequence[Service], report: Report) -> tuple[list
     groups = group_by_key((str(service.keys.get("build") or service.image), service) for service in remaining)
     candidates = [app for group in groups.values() for app in _split_group(group, services)]
     public = _choose_public(candidates, proxies)
+    for app in (app for app in public if app.is_private):
+        report.add(f"{app.main.name}.ports", "was reachable from the server only, but is now a public site")
     reached = list(public)
     # Find the applications that the public ones use, directly or indirectly. The list grows during the loop.
     for client in reached:
@@ -78,7 +86,9 @@ def find_applications(services: Sequence[Service], report: Report) -> tuple[list
         )
         is_needed = is_connected and not runs_once(app.main, services)
         reason = "left out: no application refers to it. To keep it, add it as an internal service"
-        if not app.port:
+        if app.is_private:
+            reason, is_needed = "left out: it was published on the loopback address only, so it gets no domain", False
+        elif not app.port:
             reason = "left out: it names no port, and it cannot be a worker because no application uses its image"
         for service in app.services:
             report.add(service.name, reason, is_obstacle=is_needed)
@@ -108,9 +118,15 @@ def _split_group(group: Sequence[Service], services: Sequence[Service]) -> Itera
 def _choose_public(candidates: Sequence[Application], proxies: Sequence[Service]) -> list[Application]:
     """Return the applications that visitors reach.
 
-    An application with a published port is not public if it is the backend of another application.
+    An application with a published port is not public if it is the backend of another application. One on the
+    loopback address is public only if there is no other site: a proxy on the old server then stood before it.
+    Raises KnownError if several could be that site.
     """
-    published = [app for app in candidates if app.main.ports or any(proxy.depends_on(app.main) for proxy in proxies)]
+    published = [
+        app
+        for app in candidates
+        if (app.main.ports and not app.is_private) or any(proxy.depends_on(app.main) for proxy in proxies)
+    ]
     published = [app for app in published if app.port or not app.main.ports]
     routed = [app for app in candidates if _find_routes(app.main)]
 
@@ -126,6 +142,12 @@ def _choose_public(candidates: Sequence[Application], proxies: Sequence[Service]
     if published:
         return published[:1]
     unused = [app for app in candidates if not any(other.uses(app.main) for other in candidates)]
+    if private := [app for app in unused or candidates if app.is_private]:
+        sites = [app for app in unused if "build" in app.main.keys and app.port] or private
+        if len(sites) > 1:
+            names = " and ".join(app.main.name for app in sites)
+            raise KnownError(f"{names} are published on the loopback address only: remove it from the site's `ports`")
+        return sites
     if unused:
         return [next((app for app in unused if app.port), unused[0])]
     return list(candidates[:1])
@@ -170,7 +192,9 @@ def _find_port(service: Service, services: Sequence[Service]) -> int:
     labels, health = service.keys.get("labels", {}), health_url(service)
     health_port = health.port if health else None
     published = [port for port in service.ports if port not in _NON_HTTP_PORTS]
-    published.sort(key=lambda port: (port != health_port, port not in _USUAL_HTTP_PORTS))
+    published.sort(
+        key=lambda port: (port != health_port, port in service.private_ports, port not in _USUAL_HTTP_PORTS)
+    )
     # The most reliable sources come first.
     candidates = (
         *(match["port"] for name in service.environment if (match := COOLIFY_ADDRESS.fullmatch(name))),

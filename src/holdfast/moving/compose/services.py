@@ -1,23 +1,29 @@
 """Read Compose files, and normalize the alternative notations that Compose allows for a service's keys."""
 
+import os
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from ruamel.yaml import YAML
-from ruamel.yaml.constructor import SafeConstructor
-from ruamel.yaml.error import YAMLError
-
+from holdfast.design import yamltext
+from holdfast.design.errors import SpecError
 from holdfast.design.load import cluster_text
+from holdfast.design.project_folder import ProjectFolder
 from holdfast.model.errors import KnownError
 from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.variables import COOLIFY_ADDRESS, Variables
 
 Keys = dict[str, Any]
-_CONFIG_HINT = "run `docker compose config` to check the file and print it in a normalized form"
+MAX_SERVICES, MAX_EXTENDS_DEPTH = 60, 10
+OUTSIDE_PROJECT = "left out: its path leads out of the project, or to the cluster's own files"
+# What is interpolated into these keys would be copied into the cluster file as it is.
+_TEXT_KEYS = ("command", "entrypoint", "healthcheck", "content")
+_PUBLISHED_PORT = re.compile(r"(?:(?:(?P<address>.*):)?(?P<host>\d*)(?:-\d+)?:)?(?P<container>\d{1,5})(/tcp)?")
+_LOOPBACK = re.compile(r"\[?(127\..*|localhost|[0:]*:0*1|::ffff:127\..*)\]?")
+CONFIG_HINT = "run `docker compose config` to check the file and print it in a normalized form"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +52,7 @@ class Service:
     """A Compose service.
 
     ``keys`` is its definition in the Compose file. ``ports`` maps each published TCP port of the container to the
-    host's port.
+    host's port. ``private_ports`` are those of them that are published on the loopback address only.
     """
 
     name: str
@@ -56,6 +62,7 @@ class Service:
     ports: dict[int, str]
     entrypoint: list[str]
     command: list[str]
+    private_ports: frozenset[int] = frozenset()
 
     @property
     def image(self) -> str:
@@ -81,81 +88,110 @@ class Service:
         return other.name in (*self.keys.get("depends_on", ()), *links)
 
 
-class _TextConstructor(SafeConstructor):
-    """Keeps scalars as they are written: the version 1.10 is not the number 1.1."""
+@dataclass(frozen=True, slots=True)
+class _Reader:
+    """Reads the files of a project, in which ``folder`` has the first Compose file."""
 
+    project: ProjectFolder
+    folder: Path
+    variables: Variables
+    report: Report
 
-for _tag in ("bool", "int", "float", "timestamp", "value"):
-    _TextConstructor.add_constructor(f"tag:yaml.org,2002:{_tag}", SafeConstructor.construct_scalar)
+    def load(self, file: Path) -> Keys:
+        """Return one file's contents, interpolated, and with ``extends`` resolved."""
+        document = self._parse(file)
+        if not isinstance(document, dict) or not isinstance(document.get("services"), dict):
+            raise KnownError(f"{file} has no `services`; {CONFIG_HINT}")
+        if len(document["services"]) > MAX_SERVICES:
+            raise KnownError(f"{file} has more than {MAX_SERVICES} services: translate a part of them")
+        services = {name: self._resolve_extends(file, document, name, 0) for name in document["services"]}
+        # In the templates of Coolify, a hosting platform, a comment gives the port of the first public service.
+        public = (
+            keys for keys in services.values() if any(map(COOLIFY_ADDRESS.fullmatch, keys.get("environment", ())))
+        )
+        if (first := next(public, None)) and (port := re.search(r"(?m)^# port: (\d+)", cluster_text(file))):
+            first.setdefault("expose", [port[1]])
+        return document | {"services": services}
 
+    def read_env_file(self, name: str, place: str, is_required: bool) -> dict[str, str]:
+        """Return the variables of a file; none, with an entry in the report, if it is not a file of the project."""
+        if file := self.project.find_file(self.folder / name):
+            return self.variables.read_env_file(file)
+        reason = f"{name} does not exist: its variables are missing"
+        self.report.add(
+            place, reason if self.project.resolve(self.folder / name) else OUTSIDE_PROJECT, is_obstacle=is_required
+        )
+        return {}
 
-def read_services(files: Sequence[Path], variables: Variables, report: Report) -> list[Service]:
-    """Return the active services of Compose files. Later files override earlier ones. Raises KnownError."""
-    folder = files[0].parent
-    if (folder / ".env").is_file():
-        variables.values = variables.read_env_file(folder / ".env") | variables.values
-    try:
-        document: Keys = {}
-        for file in files:
-            document = _merge(document, _load(file, variables))
-        services = list(_active_services(document, folder, variables, report))
-        _report_top_level_keys(document, report)
-    except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
-        # The exception's text is not shown, because it may quote a password.
-        raise KnownError(f"{files[0]} does not follow the Compose specification; {_CONFIG_HINT}") from None
-    for name in sorted(variables.unset_names):
-        report.add(f"${name}", "not set in .env or in your environment, so it is treated as empty")
-    return services
+    def _parse(self, file: Path) -> Any:
+        root, errors = yamltext.read(cluster_text(file), str(file), allows_merge_keys=True)
+        if errors:
+            raise SpecError(
+                [replace(error, hint=CONFIG_HINT) if "tag" in error.message else error for error in errors]
+            )
+        return self._interpolate(_to_texts(root) if root else None, is_text=False)
 
-
-def _load(file: Path, variables: Variables) -> Keys:
-    """Return one file's contents, interpolated, and with ``extends`` resolved."""
-    document = _parse(file, variables)
-    if not isinstance(document, dict) or not isinstance(document.get("services"), dict):
-        raise KnownError(f"{file} has no `services`; {_CONFIG_HINT}")
-    services = {name: _resolve_extends(file, document, name, variables) for name in document["services"]}
-    # In the templates of Coolify, a hosting platform, a comment gives the port of the first public service.
-    public = [keys for keys in services.values() if any(map(COOLIFY_ADDRESS.fullmatch, keys.get("environment", ())))]
-    if public and (port := re.search(r"(?m)^# port: (\d+)", cluster_text(file))):
-        public[0].setdefault("expose", [port[1]])
-    return document | {"services": services}
-
-
-def _parse(file: Path, variables: Variables) -> Any:
-    def interpolate(node: Any) -> Any:
+    def _interpolate(self, node: Any, is_text: bool) -> Any:
         if isinstance(node, dict):
             # Coolify lets a volume have inline `content`, and does not interpolate that text.
             return {
-                key: child if key == "content" and "target" in node else interpolate(child)
+                key: child
+                if key == "content" and "target" in node
+                else self._interpolate(child, is_text or key in _TEXT_KEYS)
                 for key, child in node.items()
             }
         if isinstance(node, list):
-            return [interpolate(child) for child in node]
-        return variables.interpolate(node, {}) if isinstance(node, str) else node
+            return [self._interpolate(child, is_text) for child in node]
+        return self.variables.interpolate(node, {}, hides_all=is_text) if isinstance(node, str) else node
 
-    yaml = YAML(typ="safe", pure=True)
-    yaml.Constructor = _TextConstructor
-    try:
-        return interpolate(yaml.load(cluster_text(file)))
-    except YAMLError as error:
-        mark = getattr(error, "problem_mark", None)
-        raise KnownError(f"{file}:{mark.line + 1 if mark else 1}: this YAML cannot be read; {_CONFIG_HINT}") from None
+    def _resolve_extends(self, file: Path, document: Keys, name: str, depth: int) -> Keys:
+        """Return a service's keys, merged over those of the one that it extends. NAME=VALUE lists become mappings."""
+        keys = {key: value for key, value in document["services"][name].items() if value is not None}
+        for key in keys.keys() & {"environment", "labels", "depends_on", "networks"}:
+            if isinstance(keys[key], list):
+                entries = (entry.partition("=") for entry in keys[key])
+                keys[key] = {label: text if separator else None for label, separator, text in entries}
+        if not (base := keys.pop("extends", None)):
+            return keys
+        if depth >= MAX_EXTENDS_DEPTH:
+            raise KnownError(f"{file}: {name} extends itself, or more than {MAX_EXTENDS_DEPTH} services in a row")
+        base = {"service": base} if isinstance(base, str) else base
+        if "file" in base:
+            if not (base_file := self.project.find_file(file.absolute().parent / base["file"])):
+                raise KnownError(f"{file}: {name} extends {base['file']!r}, which is not a file of the project")
+            file, document = base_file, self._parse(base_file)
+        return _merge(self._resolve_extends(file, document, base["service"], depth + 1), keys)
 
 
-def _resolve_extends(file: Path, document: Keys, name: str, variables: Variables) -> Keys:
-    """Return a service's keys, merged over those of the service that it extends. NAME=VALUE lists become mappings."""
-    keys = {key: value for key, value in document["services"][name].items() if value is not None}
-    for key in keys.keys() & {"environment", "labels", "depends_on", "networks"}:
-        if isinstance(keys[key], list):
-            entries = (entry.partition("=") for entry in keys[key])
-            keys[key] = {label: text if separator else None for label, separator, text in entries}
-    if not (base := keys.pop("extends", None)):
-        return keys
-    base = {"service": base} if isinstance(base, str) else base
-    if "file" in base:
-        file = file.parent / base["file"]
-        document = _parse(file, variables)
-    return _merge(_resolve_extends(file, document, base["service"], variables), keys)
+def read_services(
+    files: Sequence[Path], project: ProjectFolder, variables: Variables, report: Report
+) -> list[Service]:
+    """Return the active services of Compose files. Later files override earlier ones. Raises KnownError."""
+    reader = _Reader(project, files[0].absolute().parent, variables, report)
+    if os.path.lexists(reader.folder / ".env") and not (reader.folder / ".env").is_dir():
+        variables.values = reader.read_env_file(".env", ".env", is_required=True) | variables.values
+    document: Keys = {}
+    for file in files:
+        document = _merge(document, reader.load(file))
+    services = list(_active_services(document, reader))
+    _report_top_level_keys(document, report)
+    for name in sorted(variables.unset_names):
+        report.add(f"${name}", "not set in .env or in your environment, so it is treated as empty")
+    for name in sorted(variables.shell_names):
+        report.add(f"${name}", "taken from your shell: check that the project should have it")
+    return services
+
+
+def _to_texts(node: yamltext.Node) -> Any:
+    """Return a node as plain data, with merge keys resolved. Scalars stay as written: 1.10 is not the number 1.1."""
+    if isinstance(node.value, tuple):
+        return [_to_texts(item) for item in node.value]
+    if not isinstance(node.value, dict):
+        return None if node.value is None else node.written
+    mapping = {key: _to_texts(entry.node) for key, entry in node.value.items()}
+    for base in _as_list(mapping.pop("<<", [])):
+        mapping = base | mapping
+    return mapping
 
 
 def _merge(base: Keys, override: Keys) -> Keys:
@@ -172,24 +208,28 @@ def _merge(base: Keys, override: Keys) -> Keys:
 def _report_top_level_keys(document: Keys, report: Report) -> None:
     for key in document:
         if not re.fullmatch("version|name|services|volumes|networks|secrets|configs|x-.*", key):
-            report.add(key, f"this key is ignored; {_CONFIG_HINT}", is_obstacle=key == "include")
+            report.add(key, f"this key is ignored; {CONFIG_HINT}", is_obstacle=key == "include")
     for name, volume in (document.get("volumes") or {}).items():
         if volume and volume.keys() & {"external", "driver_opts"}:
             report.add(f"volumes.{name}", "becomes a new, empty volume in the cluster")
 
 
-def _active_services(document: Keys, folder: Path, variables: Variables, report: Report) -> Iterator[Service]:
+def _active_services(document: Keys, reader: _Reader) -> Iterator[Service]:
+    variables, report = reader.variables, reader.report
     active_profiles = variables.values.get("COMPOSE_PROFILES", "").split(",")
     for name, keys in document["services"].items():
         if keys.get("profiles") and not set(keys["profiles"]) & set(active_profiles):
             report.add(f"{name}.profiles", "the service is left out; name its profile in COMPOSE_PROFILES to keep it")
             continue
-        environment = _read_environment(name, keys, folder, variables, report)
+        environment = _read_environment(name, keys, reader)
         # Of two mounts at one path, the later one counts.
         mounts = {mount.target: mount for mount in _read_mounts(keys, document, variables)}
         entrypoint, command = (_split_command(keys.get(key, [])) for key in ("entrypoint", "command"))
-        ports = dict(_read_ports(name, keys, report))
-        yield Service(name, keys, environment, tuple(mounts.values()), ports, entrypoint, command)
+        entries = list(_read_ports(name, keys, report))
+        open_ports = {int(entry["container"]) for entry in entries if not _LOOPBACK.fullmatch(entry["address"] or "")}
+        ports = {int(entry["container"]): entry["host"] or entry["container"] for entry in entries}
+        private_ports = frozenset(ports) - open_ports
+        yield Service(name, keys, environment, tuple(mounts.values()), ports, entrypoint, command, private_ports)
 
 
 def _split_command(command: str | list[str]) -> list[str]:
@@ -200,19 +240,15 @@ def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _read_environment(name: str, keys: Keys, folder: Path, variables: Variables, report: Report) -> dict[str, str]:
-    environment: dict[str, str] = {}
+def _read_environment(name: str, keys: Keys, reader: _Reader) -> dict[str, str]:
+    environment, variables = dict[str, str](), reader.variables
     for entry in _as_list(keys.get("env_file", [])):
         if isinstance(entry, str):
             path, is_required = entry, True
         else:
             path, is_required = entry["path"], entry.get("required") != "false"
-        if (folder / path).is_file():
-            environment |= variables.read_env_file(folder / path)
-        else:
-            report.add(
-                f"{name}.env_file", f"{path} does not exist: its variables are missing", is_obstacle=is_required
-            )
+        values = reader.read_env_file(path, f"{name}.env_file", is_required)
+        environment |= {variable: variables.note_origin(variable, value) for variable, value in values.items()}
     for variable, text in keys.get("environment", {}).items():
         # A variable that is listed without a value takes it from the shell or from .env.
         value = variables.look_up(variable, {}) if text is None else text
@@ -221,15 +257,15 @@ def _read_environment(name: str, keys: Keys, folder: Path, variables: Variables,
     return environment
 
 
-def _read_ports(name: str, keys: Keys, report: Report) -> Iterator[tuple[int, str]]:
-    """Yield (container's port, host's port) for each published TCP port, and report all other entries."""
+def _read_ports(name: str, keys: Keys, report: Report) -> Iterator[re.Match[str]]:
+    """Yield the match of `_PUBLISHED_PORT` for each published TCP port, and report all other entries."""
     for entry in keys.get("ports", ()):
         text = entry
         if isinstance(entry, Mapping):
-            text = f"{entry.get('published', '')}:{entry['target']}/{entry.get('protocol', 'tcp')}"
-        if match := re.fullmatch(r"(?:.*?(\d*):)?(\d+)(/tcp)?", text):
-            host_port, container_port = match[1], match[2]
-            yield int(container_port), host_port or container_port
+            host = f"{entry.get('host_ip', '')}:{entry.get('published', '')}".removeprefix(":")
+            text = f"{host}:{entry['target']}/{entry.get('protocol', 'tcp')}"
+        if match := _PUBLISHED_PORT.fullmatch(text):
+            yield match
         else:
             report.add(f"{name}.ports ({text})", "the edge publishes only one HTTP port for each application")
 
@@ -258,5 +294,9 @@ def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[M
             if "environment" in definition:
                 variable = definition["environment"]
                 # «NAME» is the placeholder for a secret; see `variables.py`.
-                content = f"«{variable.upper()}»" if key == "secrets" else variables.look_up(variable, {})
+                content = (
+                    f"«{variable.upper()}»"
+                    if key == "secrets"
+                    else variables.interpolate(f"${{{variable}}}", {}, hides_all=True)
+                )
             yield Mount(key, definition.get("file", ""), target, is_read_only=True, content=content)

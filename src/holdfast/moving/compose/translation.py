@@ -5,7 +5,7 @@ A *store* is a database or a cache. A *mark*, such as «DB_PASSWORD», stands in
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations, product
 from pathlib import Path
@@ -14,6 +14,7 @@ from holdfast.components import registry
 from holdfast.design.plain_secrets import has_secret
 from holdfast.design.planning.first_file import name_database_layer
 from holdfast.design.planning.units import slugify
+from holdfast.design.project_folder import ProjectFolder, real_path
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import IMAGE_VARIABLE
 from holdfast.moving.compose.addresses import (
@@ -27,7 +28,7 @@ from holdfast.moving.compose.addresses import (
 from holdfast.moving.compose.layer import Options, Project, layer_options
 from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.roles import Application, find_applications
-from holdfast.moving.compose.services import read_services
+from holdfast.moving.compose.services import CONFIG_HINT, read_services
 from holdfast.moving.compose.stores import Store, find_stores, store_options
 from holdfast.moving.compose.variables import (
     COOLIFY_ADDRESS,
@@ -42,26 +43,44 @@ _MAX_LAYER_NAME_LENGTH = 20
 # Names that an application's layer cannot have. For example, a layer "db" would clash with the reference @@DB_HOST@@.
 _TAKEN_NAME = re.compile(r"(database|cache)\d*|db|rollback")
 _OWN_ADDRESS = re.compile(r"(?i)(.*(APP|BASE|EXTERNAL|PUBLIC|ROOT|SITE)_?)?URL|(\w+_)?(?<!MAIL_)(?<!SMTP_)DOMAIN")
+# The names that a secret may have without hiding a variable that the cluster provides.
+_FREE_NAME = re.compile(r"(?!(DB|DATABASE|CACHE)_|PG|HOST$|PORT$)[A-Z_][A-Z0-9_]*")
 # Secrets in templates for the hosting platform Coolify, whose length or alphabet Holdfast cannot generate.
 _SPECIAL_FORMAT = re.compile("SERVICE_(HEX|REALBASE64|(PASSWORD|BASE64)_(64|128))_.*")
 
 
 @dataclass(frozen=True, slots=True)
 class Translation:
-    """The options of each layer, the texts of new files by path, and the `secret set` commands that are needed."""
+    """The options of each layer, the texts of new files by path, and the `secret set` commands that are needed.
+
+    ``secret_values`` has the secrets whose values the project's own files give, by layer and name.
+    """
 
     layers: dict[str, Options]
     files: dict[str, str]
     secret_commands: list[str]
+    secret_values: dict[tuple[str, str], str]
     report: Report
 
 
-def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: Mapping[str, str]) -> Translation:
+def translate(
+    files: Sequence[Path], reader: ProjectFolder, cluster_folder: Path, domain: str, shell: Mapping[str, str]
+) -> Translation:
     """Translate Compose files. ``domain`` may be "", and ``shell`` has the user's variables. Raises KnownError."""
-    folder, report = files[0].parent, Report()
+    try:
+        return _translate(files, reader, cluster_folder, domain, shell)
+    except (AttributeError, KeyError, TypeError, ValueError):
+        # A key has a value of the wrong kind. The exception's text is not shown, because it may quote a password.
+        raise KnownError(f"{files[0]} does not follow the Compose specification; {CONFIG_HINT}") from None
+
+
+def _translate(
+    files: Sequence[Path], reader: ProjectFolder, cluster_folder: Path, domain: str, shell: Mapping[str, str]
+) -> Translation:
+    folder, report = files[0].absolute().parent, Report()
     variables = Variables({**shell, "PWD": "."})
-    services = read_services(files, variables, report)
-    project, stores = Project(folder, cluster_folder, services, variables, report), find_stores(services)
+    services = read_services(files, reader, variables, report)
+    project, stores = Project(reader, folder, cluster_folder, services, variables, report), find_stores(services)
     public, internal = find_applications(
         [service for service in services if all(service is not store.service for store in stores)], report
     )
@@ -84,7 +103,10 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
         _report_addresses_in_files(app, options["settings"], project)
         layers[app.layer] = options | {"environment": environment}
     _report_sharing(apps, clients, report)
-    secret_commands = list(_resolve_secrets(layers, project))
+    secret_commands, secret_values = _resolve_secrets(layers, project)
+    for app in apps:
+        if "source" in (options := layers[app.layer]):
+            options["exclude"] = _list_env_files(project, cluster_folder / options["source"])
     # Leave out empty and false options, except `database_tls` and `cache_tls`, whose default is true.
     layers = {
         name: {key: value for key, value in options.items() if value or key.endswith("_tls")}
@@ -94,7 +116,13 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
     for store in stores:
         if not store.engine.isolates_clients:
             _give_own_databases(layers, store, clients[store][1:])
-    return Translation(layers, project.files, secret_commands, report)
+    return Translation(layers, project.files, secret_commands, secret_values, report)
+
+
+def _list_env_files(project: Project, source: Path) -> list[str]:
+    """Return the paths, from the top of a source folder, of the files of variables in it."""
+    source = real_path(source)
+    return [f"/{file.relative_to(source)}" for file in project.variables.files if file.is_relative_to(source)]
 
 
 def _give_own_databases(layers: dict[str, Options], store: Store, apps: Sequence[Application]) -> None:
@@ -179,7 +207,7 @@ def _translate_environment(
             )
         # Drop a variable such as SERVICE_URL_APP if it has no value: it only asks Coolify for a domain.
         elif not (COOLIFY_ADDRESS.fullmatch(name) and main.keys.get("environment", {}).get(name) is None):
-            value = project.variables.hide_known(text)
+            value = project.variables.hide_known(project.variables.hide_private(text))
             # If the value still contains a password, as a URL may, the whole value is treated as a secret.
             has_plain_secret = has_secret(SECRET_MARK.sub("@@X@@", value))
             translated[name] = f"«{name.upper()}_VALUE»" if has_plain_secret else value
@@ -194,7 +222,7 @@ def _fill_in_domains(text: str, apps: Sequence[Application]) -> str:
         owners = (app for app in apps if app.domain and any(map(pattern.fullmatch, app.main.environment)))
         return next(owners, apps[0]).domain
 
-    return re.sub(rf"([\w-]+)\.{PENDING_DOMAIN}", find_domain, text)
+    return re.sub(rf"(?<![\w-])([\w-]+)\.{PENDING_DOMAIN}", find_domain, text)
 
 
 def _fill_in_texts(options: Options, apps: Sequence[Application], stores: Sequence[Store], project: Project) -> None:
@@ -246,7 +274,7 @@ def _report_addresses_in_files(app: Application, settings: Mapping[str, str], pr
     for target, path in settings.items():
         text = project.files.get(path)
         if text is None:
-            text = (project.cluster_folder.resolve() / path).resolve().read_text(errors="replace")
+            text = project.reader.read(real_path(project.cluster_folder) / path)
         for service in project.services:
             if service is not app.main and any(find_addresses("", text, service)):
                 reason = f"the host name {service.name} does not exist: replace it with a reference or a domain"
@@ -268,11 +296,12 @@ def _report_sharing(apps: Sequence[Application], clients: Mapping[Store, list[Ap
                 report.add(f"{second.main.name}.volumes ({mount.target})", reason, is_obstacle=True)
 
 
-def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> Iterator[str]:
-    """Replace the marks in the layers and files with references, and yield the commands that set secrets.
+def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> tuple[list[str], dict[tuple[str, str], str]]:
+    """Replace the marks in the layers and files with references. Return the secrets' commands and known values.
 
-    Holdfast generates a secret, unless another party issues it or two layers must agree on it.
+    Holdfast generates a password, unless another party issues it or two layers must agree on it.
     """
+    commands, values = list[str](), dict[tuple[str, str], str]()
     marks = {layer: _find_marks(options, project) for layer, options in layers.items()}
     for layer, options in layers.items():
         environment, options["secrets"] = options["environment"], []
@@ -280,15 +309,19 @@ def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> Iterato
             mark = f"«{label}»"
             variable_names = [name for name, text in environment.items() if text == mark]
             name = variable_names[0].upper() if variable_names else label
+            if label in project.variables.file_values and not _FREE_NAME.fullmatch(name):
+                name = label
             environment |= {key: text.replace(mark, f"@@{name}@@") for key, text in environment.items()}
             for path in project.files.keys() & options["settings"].values():
                 project.files[path] = project.files[path].replace(mark, f"@@{name}@@")
             sharing_layers = [other for other in layers if other != layer and label in marks[other]]
             command = f"holdfast secret set {name} --app {layer}"
-            if sharing_layers:
-                yield f"{command}    # the same value as for {', '.join(sharing_layers)}"
+            if label in project.variables.file_values:
+                values[layer, name] = project.variables.file_values[label]
+            elif sharing_layers:
+                commands.append(f"{command}    # the same value as for {', '.join(sharing_layers)}")
             elif label.endswith("_VALUE") or THIRD_PARTY_SECRET.fullmatch(label) or _SPECIAL_FORMAT.fullmatch(label):
-                yield f"{command}    # the value of {label.removesuffix('_VALUE')} in Compose"
+                commands.append(f"{command}    # the value of {label.removesuffix('_VALUE')} in Compose")
             else:
                 environment.pop(name, None)
                 options["secrets"].append(name)
@@ -296,6 +329,7 @@ def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> Iterato
                     "gets a new random value. If existing data needs the old one, set it with `holdfast secret set`"
                 )
                 project.report.add(f"{layer}.environment.{name}", reason)
+    return commands, values
 
 
 def _find_marks(options: Options, project: Project) -> list[str]:

@@ -1,7 +1,8 @@
 """Compose's variables: ``.env`` files and interpolation.
 
 Passwords are replaced with *marks* such as «DB_PASSWORD» while they are read, so that no later step can copy a
-password into the cluster file.
+password into the cluster file. Other values from a file of variables, or from the shell, are *private*: the
+translation needs to see them, and hides those that it is about to copy.
 """
 
 import re
@@ -50,14 +51,72 @@ _LONG_SECRET = re.compile(
 )
 _HARMLESS_VALUE = re.compile(r"(?i:|true|false|yes|no|on|off|none|null|\d{1,3})|\.?/[a-z0-9_./-]+|.*«.*")
 
+# NAME=VALUE for the private values that may be copied: these forms have no room for a secret.
+_PLAIN_SETTING = re.compile(
+    r"(?is)[^=]*=(|true|false|yes|no|on|off|none|null|\.|\d{1,3}|\d{1,4}[kmgs]b?|(\d{1,3}\.){3}\d{1,3}|localhost"
+    r"|prod(uction)?|dev(elopment)?|test|staging|debug|info|warn(ing)?|error|https?://[a-z0-9.-]+(:\d+)?/?)"
+    r"|[^=]*=(postgres(ql)?|pgsql|mysql|mariadb|redis|sqlite3?|(sqlite3?:|file:)?[\w./-]+\.(db|sqlite3?))"
+    r"|[^=]*_(dir|directory|file|folder|location)=\.?/[\w./-]*"
+    r"|[^=]*(port|[gu]id|size|limit|timeout)=\d{1,9}|[^=]*(tz|zone)=(utc|[a-z]+/[a-z_/]+)"
+)
+_REFERENCE = re.compile(r"(«\w+»|@@\w+@@)")
+# A shorter private value is recognised only as a whole word.
+_DISTINCTIVE_LENGTH = 8
+MAX_INTERPOLATED_CHARS = 4_000_000
+
 
 class Variables:
-    """The values for interpolation. ``unset_names`` collects the variables that were used without having a value."""
+    """The values for interpolation, which start with those of the shell.
 
-    def __init__(self, values: Mapping[str, str]) -> None:
-        self.values = dict(values)
+    - ``unset_names``: the variables that were used without having a value.
+    - ``shell_names``: those that were used with the shell's value.
+    - ``files``: the files of variables that were read.
+    - ``file_values``: the private values from the project's own files, by the label of their mark.
+    """
+
+    def __init__(self, shell: Mapping[str, str]) -> None:
+        self.values, self._shell = dict(shell), shell
         self.unset_names: set[str] = set()
+        self.shell_names: set[str] = set()
+        self.files: list[Path] = []
+        self.file_values: dict[str, str] = {}
         self._marks_by_secret: dict[str, str] = {}
+        self._marks_by_private_value: dict[str, str] = {}
+        self._interpolated_chars = 0
+
+    def note_origin(self, name: str, value: str) -> str:
+        """Remember that a value is private, unless it is plainly harmless. Returns the value."""
+        marks = self._marks_by_private_value
+        if (
+            value not in marks
+            and not SECRET_MARK.fullmatch(value)
+            and not _PLAIN_SETTING.fullmatch(f"{name}={value}")
+        ):
+            label = re.sub(r"[^A-Z0-9]|^(?=\d)", "_", name.upper())
+            label += f"_{len(marks)}_VALUE" if f"«{label}_VALUE»" in marks.values() else "_VALUE"
+            marks[value] = f"«{label}»"
+            # The project must not get a value of the shell unless the operator gives it.
+            if not any(text in value for text in self._private_shell_values()) and "«" not in value:
+                self.file_values[label] = value
+        return value
+
+    def hide_private(self, text: str) -> str:
+        """Replace the private values in ``text`` with their marks, the longest first."""
+        for value in sorted(
+            (value for value in self._marks_by_private_value if value in text), key=len, reverse=True
+        ):
+            mark, pattern = self._marks_by_private_value[value], re.escape(value)
+            if text == value:
+                return mark
+            if len(value) < _DISTINCTIVE_LENGTH:
+                pattern = rf"(?<![A-Za-z0-9]){pattern}(?![A-Za-z0-9])"
+            parts = _REFERENCE.split(text)
+            text = "".join(part if _REFERENCE.fullmatch(part) else re.sub(pattern, mark, part) for part in parts)
+        return text
+
+    def _private_shell_values(self) -> Iterator[str]:
+        settings = ((name, self._shell[name]) for name in self.shell_names)
+        return (value for name, value in settings if not _PLAIN_SETTING.fullmatch(f"{name}={value}"))
 
     def hide(self, name: str, value: str) -> str:
         """Return a variable's value, or a mark if it is a secret. Equal secrets get the same mark."""
@@ -82,7 +141,9 @@ class Variables:
     def look_up(self, name: str, defaults: Mapping[str, str]) -> str | None:
         """Return a variable's value or mark; None if it is not set."""
         if (value := self.values.get(name, defaults.get(name))) is not None:
-            return self.hide(name, value)
+            if name in self._shell and name != "PWD":
+                self.shell_names.add(name)
+            return self.note_origin(name, self.hide(name, value))
         if address := COOLIFY_ADDRESS.fullmatch(name):
             scheme = "https://" if address["form"] == "URL" else ""
             return f"{scheme}{address['name'].lower()}.{PENDING_DOMAIN}"
@@ -90,8 +151,11 @@ class Variables:
             return f"{login['name'].lower()}_user" if login["user"] else f"«{name}»"
         return None
 
-    def interpolate(self, text: str, defaults: Mapping[str, str]) -> str:
-        """Expand ``$NAME`` and ``${NAME:-default}`` in all their forms. ``defaults`` holds fallback values."""
+    def interpolate(self, text: str, defaults: Mapping[str, str], hides_all: bool = False) -> str:
+        """Expand ``$NAME`` and ``${NAME:-default}`` in all their forms. Raises KnownError if that yields too much.
+
+        ``defaults`` holds fallback values. With ``hides_all``, private values are replaced with marks too.
+        """
 
         def expand(match: re.Match[str]) -> str:
             name, operator, argument = match[1] or match[2], match[3] or "", match[4]
@@ -99,13 +163,20 @@ class Variables:
                 # $$ is an escaped dollar sign.
                 return "$"
             value = self.look_up(name, defaults)
+            self._interpolated_chars += len(value or "") + 1
+            if self._interpolated_chars > MAX_INTERPOLATED_CHARS:
+                raise KnownError(
+                    f"the variables expand to more than {MAX_INTERPOLATED_CHARS:,} characters, at ${name}"
+                )
+            if value and hides_all:
+                value = self._marks_by_private_value.get(value, value)
             is_set = bool(value) if operator.startswith(":") else value is not None
             if operator.endswith("+"):
-                return self.interpolate(argument, defaults) if is_set else ""
+                return self.interpolate(argument, defaults, hides_all) if is_set else ""
             if is_set:
                 return value or ""
             if operator.endswith("-"):
-                return self.hide(name, self.interpolate(argument, defaults))
+                return self.hide(name, self.interpolate(argument, defaults, hides_all))
             # A missing secret gets a mark, so that Holdfast generates it, but only if it seems to be required.
             is_required = operator.endswith("?") or re.search("PASS|SECRET|SALT|ENCRYPTION", name)
             if is_required and not THIRD_PARTY_SECRET.fullmatch(name):
@@ -124,6 +195,7 @@ class Variables:
         python-dotenv reads another dialect: it expands variables in single quotes, but no ``$NAME`` without braces,
         and has no escape for the dollar sign.
         """
+        self.files.append(file)
         values: dict[str, str] = {}
         for statement in _read_statements(file):
             name = statement["name"]
@@ -134,7 +206,7 @@ class Variables:
             elif statement["unquoted"] is not None:
                 value = self.interpolate(statement["unquoted"].partition(" #")[0].rstrip(), values)
             elif name in self.values:
-                value = self.values[name]
+                value = self.look_up(name, values) or ""
             else:
                 continue
             values[name] = self.hide(name, value)

@@ -108,9 +108,9 @@ def _find_volumes(plan: Plan, last_stage: str) -> list[str]:
 
 
 def _plan_port(plan: Plan, last_stage: str) -> None:
-    exposed = re.search(r"""(?m)^EXPOSE ["']?(\d+)""", last_stage)
+    exposed = re.search(r"""(?m)^EXPOSE ["']?(\d{1,5})\b""", last_stage)
     port = exposed[1] if exposed else ""
-    if not port and (option := re.search(r"""(?m)^CMD .*(?:0\.0\.0\.0:|--port[=", ]+)(\d+)""", last_stage)):
+    if not port and (option := re.search(r"""(?m)^CMD .*(?:0\.0\.0\.0:|--port[=", ]+)(\d{1,5})\b""", last_stage)):
         port = option[1]
     if port or _WEB_SERVER_IMAGE.match(last_stage):
         plan.app["port"] = int(port) if port else 80

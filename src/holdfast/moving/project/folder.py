@@ -3,19 +3,25 @@
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from holdfast.design.load import IGNORED_NAMES, MAX_FILE_BYTES, MAX_SOURCE_FILES
+from holdfast.design.errors import SourceError
+from holdfast.design.git_ignore import IgnoreRules
+from holdfast.design.project_folder import IGNORED_NAMES, MAX_SOURCE_FILES, ProjectFolder, format_paths
 from holdfast.model.errors import KnownError
 from holdfast.model.tree import is_excluded
 from holdfast.moving.compose.layer import Options
 
 # These files are excluded from every release, because they hold a developer's passwords and data.
 PRIVATE_PATTERNS = (".env*", "*.sqlite", "*.sqlite3*")
+# SQLite keeps the newest rows of a database in files whose names have these suffixes.
+_SQLITE_SUFFIXES = ("", "-wal", "-shm", "-journal")
+# A PHP site runs the code in its folder, though git often ignores what others wrote. Scripts are never sent as text.
+_WORDPRESS_CODE = tuple(f"/wp-content/{name}" for name in ("languages", "mu-plugins", "plugins", "themes"))
+_PHP_CODE = ("*.php", "vendor", "/wp-admin", "/wp-includes", *_WORDPRESS_CODE)
 # Folders with third-party code, tests, documentation or build output. They do not show how the project runs.
 _IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
 _SQLITE_HEADER = "SQLite format 3\0"
@@ -37,18 +43,13 @@ class Project:
 
     def read(self, name: str) -> str:
         """Return the beginning of a file as text; "" if it is not a readable regular file inside the folder."""
-        path = self.folder / name
-        with suppress(OSError, RuntimeError):
-            if path.is_file() and path.resolve().is_relative_to(self.folder):
-                with path.open("rb") as stream:
-                    return stream.read(MAX_FILE_BYTES).decode(errors="replace")
-        return ""
+        return ProjectFolder(self.folder).read(name)
 
     def read_json(self, name: str) -> dict[str, Any]:
         """Return the object in a JSON file; {} if the file is missing. Raises KnownError if it is malformed."""
         try:
             document = json.loads(self.read(name).lstrip("\ufeff") or "{}")
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise KnownError(f"{name} is not valid JSON: {error}") from None
         return document if isinstance(document, dict) else {}
 
@@ -71,8 +72,32 @@ class Project:
 
     def list_exclusions(self) -> list[str]:
         """Return the patterns of the files that must stay on this computer, whatever the kind of project."""
-        databases = (name for name in self.list_databases() if not is_excluded(name, PRIVATE_PATTERNS))
+        names = (name + suffix for name in self.list_databases() for suffix in _SQLITE_SUFFIXES)
+        databases = (name for name in names if not is_excluded(name, PRIVATE_PATTERNS))
         return [*PRIVATE_PATTERNS, *map(anchor_pattern, (*self.local_paths, *databases))]
+
+    def choose_ignored_files(self, options: Options, new_names: Iterable[str] = ()) -> tuple[list[str], str]:
+        """Return the option ``include`` for an application's ``options``, and a note on what it leaves out, or "".
+
+        Included is what git ignores although the site needs it: PHP's code, what a Dockerfile names, and the files
+        ``new_names`` that `init` writes. Raises KnownError for a .gitignore file that is beyond the limits.
+        """
+        try:
+            ignored_paths = ProjectFolder(self.folder, exclude=tuple(options["exclude"])).list_ignored_paths()
+            rules = IgnoreRules.above(self.folder)
+            include = [anchor_pattern(name) for name in new_names if rules.ignores_file(self.folder, name)]
+        except (SourceError, OSError) as error:
+            raise KnownError(f"nothing was written: {self.folder} {getattr(error, 'message', error)}") from None
+        build_words = {word.strip("./") for word in re.findall(r"[\w./-]+", self.read(options.get("image", "")))}
+        build_paths = {str(path) for word in build_words for path in (Path(word), *Path(word).parents[:20])}
+        include += [anchor_pattern(path) for path in ignored_paths if path in build_paths]
+        if "php" in options:
+            ignored = set(ignored_paths)
+            names = [name for name in self.names if ignored.intersection(map(str, (name, *Path(name).parents)))]
+            include += [code for code in _PHP_CODE if any(is_excluded(name, (code,)) for name in names)]
+        left_out = format_paths([path for path in ignored_paths if not is_excluded(path, include)])
+        note = f"What git ignores is not deployed: {left_out}. If the site needs any of it, add that to `include`"
+        return list(dict.fromkeys(include)), note if left_out else ""
 
 
 def anchor_pattern(path: str) -> str:
@@ -103,8 +128,7 @@ def read_project(folder: Path) -> Project:
 def _is_machine_specific(path: Path, folder: Path) -> bool:
     """Return whether a path is a virtual environment, or a link that is absolute or leads out of ``folder``."""
     if os.path.islink(path):  # noqa: PTH114 (Path.is_symlink raises PermissionError)
-        target = path.readlink()
-        return target.is_absolute() or not Path(os.path.normpath(path.parent / target)).is_relative_to(folder)
+        return not ProjectFolder(folder).is_portable_link(path)
     return os.path.lexists(path / "pyvenv.cfg")
 
 
@@ -158,7 +182,13 @@ class Plan:
         exclude = list(dict.fromkeys((*project.list_exclusions(), *self.exclude)))
         options = {"kind": "app", "source": ".", "exclude": exclude, **self.app}
         options |= {"secrets": self.secrets, "environment": self.environment}
-        return {"app": {key: value for key, value in options.items() if value or value is False}, **self.layers}
+        include, note = project.choose_ignored_files(options, self.new_files)
+        options = {key: value for key, value in options.items() if value or value is False}
+        if note:
+            self.assumed.append(f"{note}.")
+        if include or note:
+            options["include"] = include
+        return {"app": options, **self.layers}
 
     def list_sections(self) -> Iterator[tuple[str, list[str]]]:
         """Yield the heading and the sentences of each part of the report that is not empty."""
