@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.runner import agent
 from holdfast.wire import ssh
-from holdfast.wire.base import Address, Wire, WireError
+from holdfast.wire.base import Address, Wire, WireError, single_chunk
 from tests.support.probing import shell_entry
 
 # A probe's parent is the child that answers, and its parent is the helper.
@@ -100,3 +100,17 @@ def test_a_helper_that_was_killed_is_replaced(tmp_path: Path) -> None:
             assert await says(wire, "printf again") == "again"
 
     asyncio.run(story())
+
+
+@pytest.mark.slow
+def test_a_failed_request_with_input_logs_no_traceback(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def story() -> None:
+        async with here(tmp_path) as wire:
+            # The traceback keeps the unfinished generators alive until asyncio shuts down.
+            with pytest.raises(agent.HelperError) as failure:
+                await agent.ask(wire, "connect", {}, single_chunk(b""))
+        raise failure.value
+
+    with pytest.raises(agent.HelperError):
+        asyncio.run(story())
+    assert not caplog.records

@@ -5,9 +5,9 @@ import contextlib
 import shlex
 import socket
 from base64 import b64decode
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, LoginError, WireError
@@ -27,6 +27,7 @@ _OPERATOR_KEYS_HINT = (
 _KEY_EXCHANGE = ["curve25519-sha256"]
 # A server has several host keys. Operators compare and pin the Ed25519 key, but asyncssh prefers another type.
 _ED25519_FIRST = "^ssh-ed25519"
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,27 +97,28 @@ class SshWire:
         exit_code = result.exit_status if result.exit_status is not None else _EXIT_STATUS_UNKNOWN
         return Output(exit_code, _decode(result.stdout), _decode(result.stderr))
 
-    async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
+    def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its output line by line; see `Wire.lines`."""
-        async with self._stdout_of(argv, stdin) as stdout:
-            async for line in _read_complete_lines(stdout):
-                yield line.decode(errors="replace").rstrip("\n")
+        return self._stream(argv, stdin, _read_text_lines)
 
-    async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+    def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
         """Run a command and yield its output as it arrives; see `Wire.pipe`."""
-        async with self._stdout_of(argv, stdin) as stdout:
-            while chunk := await stdout.read(2**16):
-                yield chunk
+        return self._stream(argv, stdin, _read_chunks)
 
-    @contextlib.asynccontextmanager
-    async def _stdout_of(
-        self, argv: Sequence[str], stdin: AsyncIterable[bytes]
-    ) -> AsyncIterator[asyncssh.SSHReader[bytes]]:
+    async def _stream(
+        self,
+        argv: Sequence[str],
+        stdin: AsyncIterable[bytes],
+        read: Callable[[asyncssh.SSHReader[bytes]], AsyncIterator[T]],
+    ) -> AsyncGenerator[T]:
+        # The process is not left to an `asynccontextmanager`. If the caller stops reading, asyncio closes all open
+        # generators at once, and fails on one that another is closing.
         try:
             async with self._connection.create_process(self._shell_command(argv), encoding=None) as process:
                 feeder = asyncio.create_task(_feed_stdin(process, stdin))
                 try:
-                    yield process.stdout
+                    async for output in read(process.stdout):
+                        yield output
                 finally:
                     feeder.cancel()
                 await self._check_exit_status(process)
@@ -197,6 +199,16 @@ async def _read_complete_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterat
             pieces = []
     if pieces:
         yield b"".join(pieces)
+
+
+async def _read_text_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[str]:
+    async for line in _read_complete_lines(stream):
+        yield line.decode(errors="replace").rstrip("\n")
+
+
+async def _read_chunks(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[bytes]:
+    while chunk := await stream.read(2**16):
+        yield chunk
 
 
 async def _feed_stdin(process: asyncssh.SSHClientProcess[bytes], stdin: AsyncIterable[bytes]) -> None:
