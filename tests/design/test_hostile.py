@@ -130,7 +130,7 @@ def arrived(path: Path, design: Design) -> Any:
         case "IT":
             return environment(found["/etc/holdfast/app.env"])["IT"]
         case "command":
-            return started(found["/etc/systemd/system/app.service"])
+            return started(found["/etc/systemd/system/app.service"])[1:]
         case "health":
             asked = re.findall(r' uri "((?:[^"\\]|\\.)*)" ver ', found["/etc/haproxy/haproxy.cfg"])
             return re.sub(r"\\(.)", r"\1", asked[0])

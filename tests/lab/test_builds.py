@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.lab.plan import gateway
 from tests.support.lab.cluster import IGNORED, LabCluster
-from tests.support.lab.images import PASSWORD, USER, import_base, push, registry, save
+from tests.support.lab.images import PASSWORD, USER, import_base, lend, push, registry, save
 from tests.support.lab.intruder import refuse_to_each_other
 from tests.support.lab.measurements import Measured
 from tests.support.lab.visitors import visitors
@@ -58,6 +58,7 @@ def deploy(roomy: LabCluster, example: str, folder: str) -> None:
     roomy.edit("  cache: {}", f"  cache: {{}}\n{layer}")
     if example == "container":
         import_base(roomy, max(roomy.hosts), "python:3.13-slim")
+        lend(roomy, max(roomy.hosts), "python:3.13-slim", example)
     roomy.holdfast("apply", "-y", timeout_s=600)
 
 

@@ -19,6 +19,7 @@ from holdfast.components.haproxy.services import route_port_of
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.hosting import as_user
+from tests.support.lab.images import EXEC_WITH_VARIABLES
 from tests.support.lab.installed import install_last_release, run
 from tests.support.lab.measurements import Measured
 
@@ -106,7 +107,8 @@ def posting(*domains: str) -> Iterator[list[str]]:
 
 
 def in_container(cluster: LabCluster, name: str, script: str, host: str = "b") -> str:
-    return cluster.inside(host, "podman", "exec", name, "sh", "-c", f"({script}) 2>&1", check=False).strip()
+    argv = (*EXEC_WITH_VARIABLES, name, name, "sh", "-c", f"({script}) 2>&1")
+    return cluster.inside(host, *argv, check=False).strip()
 
 
 def in_new_container(cluster: LabCluster, name: str, script: str) -> str:

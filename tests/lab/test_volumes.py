@@ -11,6 +11,7 @@ import pytest
 from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.hosting import as_user
+from tests.support.lab.images import EXEC_WITH_VARIABLES
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
@@ -73,7 +74,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 
 
 def run_in(cluster: LabCluster, host: str, layer: str, script: str, user: str = "0", check: bool = True) -> str:
-    argv = ("podman", "exec", f"--user={user}", f"app-{layer}", "sh", "-ec", script)
+    argv = (*EXEC_WITH_VARIABLES, f"app-{layer}", f"--user={user}", f"app-{layer}", "sh", "-ec", script)
     return cluster.inside(host, *argv, check=check).strip()
 
 

@@ -155,6 +155,7 @@ class Releases:
     - ``weaknesses``: findings in the files of the directory.
     - ``refusals``: the reasons not to deploy the layer with those files.
     - ``purge_cache``: the command that deletes the pages cached by the previous release; () for none.
+    - ``build_rules``: the firewall's rules for the build of a layer's image, as the nftables table `BUILD_TABLE`.
     """
 
     source: Callable[[Layer], str] = lambda _layer: ""
@@ -165,6 +166,7 @@ class Releases:
     weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
     refusals: Callable[[Spec, Layer, Tree], Iterable[Problem]] = lambda _spec, _layer, _tree: ()
     purge_cache: Callable[[Layer], tuple[str, ...]] = lambda _layer: ()
+    build_rules: Callable[[Context, str], str | None] | None = None
 
 
 @dataclass(frozen=True, slots=True)

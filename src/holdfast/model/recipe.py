@@ -7,8 +7,8 @@ from hashlib import sha256
 
 # Separates the digest of a release's own files from the digest of its dependencies.
 _DIGEST_SEPARATOR = "+"
-# Scratch space for commands on a server, removed when the build ends or fails. Only root can read it.
-BUILD_RUNTIME_DIR = "/run/holdfast-build"
+# The nftables table that restricts the build of an image while it runs.
+BUILD_TABLE = "holdfast_build"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,8 +25,8 @@ class Recipe:
     - ``environment``: the variables for the ``finish`` commands.
     - ``secrets``: the operator-set variables that ``install`` and ``finish`` may read. All other operator-set
       variables are hidden, because dependencies run commands of their own while they are installed.
-    - ``on_server``: whether the commands run as root on the server itself. This is for commands that create their own
-      clean system, such as the build of a container image.
+    - ``on_server``: whether the commands use the server's own programs, and run as the root of the application's
+      containers, who has no privileges on the server. This is for the build of a container image.
     - ``what``: the kind of project that was detected in the application's directory, for display.
     - ``runtime_packages``: Debian packages that the servers need to run the release.
     - ``obstacle``: why the release will probably not run, with the remedy; or "". It blocks only the application's

@@ -11,6 +11,7 @@ from typing import BinaryIO
 from holdfast.model.event import Event
 from holdfast.model.quoting import systemd_value
 from holdfast.model.recipe import Recipe, release_directories, split_release_name
+from holdfast.model.volumes import FIRST_ID
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
 from holdfast.runner.errors import RunError
@@ -36,6 +37,7 @@ class BuildInputs:
     - ``secret_variables``: secret variables for the build commands, such as the password of a registry.
     - ``known_pieces``: the pieces of the application's earlier releases, which the server need not send back. A
       *piece* is a large file, or a bundle of small ones, that is sent separately; see `onhost/pieces.py`.
+    - ``first_id``, ``rules``: for an image, the first of the user IDs that build it, and their firewall rules.
     """
 
     release: str
@@ -43,6 +45,8 @@ class BuildInputs:
     source: Tree
     secret_variables: Mapping[str, str]
     known_pieces: frozenset[str] = frozenset()
+    first_id: int = FIRST_ID
+    rules: str = ""
 
 
 async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, report: EventCallback) -> None:
@@ -60,6 +64,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
     secret_names = {text: name for name, text in job.secret_variables.items()}
     request = asdict(job.recipe) | folders | selection | {"secret_variables": environment}
+    request |= {"first_id": job.first_id, "rules": job.rules}
     with ExitStack() as stack:
         # Each file enters the store when it is closed, and ExitStack closes them in reverse order. The release is
         # opened first, so it appears in the store only after all of its pieces.

@@ -17,6 +17,7 @@ from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.backup import BackupListing
 from holdfast.model.errors import KnownError
 from holdfast.model.event import Event
+from holdfast.model.folders import first_container_id
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import PICTURE, RUNBOOK, Effect
@@ -107,9 +108,11 @@ class Cluster:
             # Always choose the same host, which still has its previous build.
             host = max(app_hosts or fleet.wires)
             releases = Releases.beside(self.file)
-            job = BuildInputs(
-                release, recipe, source, self.vault.operator_secrets_of(layer, recipe.secrets), releases.pieces(layer)
-            )
+            secrets = self.vault.operator_secrets_of(layer, recipe.secrets)
+            first_id = first_container_id(self.design.spec.layers[layer])
+            tables = self.design.hook_results(lambda engine: engine.releases.build_rules, layer)
+            rules = next(iter(tables.values()), "")
+            job = BuildInputs(release, recipe, source, secrets, releases.pieces(layer), first_id, rules)
             await builds.build(host, fleet.wires[host], job, releases, self.on_event)
 
     async def status(self, thorough: bool = False, fleet: Fleet | None = None) -> Status:

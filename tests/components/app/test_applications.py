@@ -141,8 +141,6 @@ def test_a_server_is_drained_for_one_application_only() -> None:
         ("kind: app, domains: [news", "kind: app, port: 8000, domains: [news", "port 8000 is taken by"),
         ("hosts: [a, b]", "secrets: [PORT]", "PORT is set by the layer itself; leave it out"),
         ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY is already set in `environment`"),
-        ("hosts: [a, b]", "environment: {LD_PRELOAD: /var/lib/app/a.so}", "may name only files below /usr"),
-        ("hosts: [a, b]", "environment: {LD_LIBRARY_PATH: '/usr/lib:'}", "may name only files below /usr"),
         (", command: miniflux,", ",", "`command` is missing; for example: command: miniflux"),
         ("  news: {", "  rollback: {", "6:3: an application cannot be called rollback: holdfast release rollback"),
         ("  database: {}", "  postgres: {kind: database}", "kind database cannot be called postgres; choose"),
@@ -153,23 +151,11 @@ def test_what_would_mix_them_up_is_refused(before: str, after: str, said: str) -
     assert said in refused(TEXT.replace(before, after))
 
 
-def test_a_variable_that_only_looks_like_one_of_the_linker_is_passed_on() -> None:
-    made = design(TEXT.replace("source: shop,", "source: shop, environment: {LD_CONTEXT_PATH: links/},"))
-    assert "LD_CONTEXT_PATH" in file(made, "app@a", "/etc/holdfast/app.env")
-
-
 def test_only_the_writable_folders_of_a_program_appear_in_its_code() -> None:
     made = design(TEXT.replace("source: shop,", "source: shop, files: [data, media], writable: [data],"))
     unit = file(made, "app@a", "/etc/systemd/system/app.service")
     assert (":/opt/holdfast/app/current/data" in unit, "current/media" in unit) == (True, False)
     assert '[ ! -L "$directory/data" ]' in file(made, "app@a", "/usr/local/lib/holdfast/app-run")
-
-
-def test_podman_gets_no_variable_that_would_lead_it_into_the_containers_folder() -> None:
-    own = "image: registry.example.org/a, environment: {HOME: /var/lib/app, A: b}"
-    made = design(TEXT.replace("source: shop, command: python3 -m shop", own))
-    assert "HOME" not in file(made, "app@a", "/etc/holdfast/app.env")
-    assert '"--env=HOME=/var/lib/app"' in file(made, "app@a", "/etc/systemd/system/app.service")
 
 
 def test_applications_share_mariadb_only_if_they_are_said_to_trust_each_other() -> None:

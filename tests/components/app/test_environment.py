@@ -17,7 +17,7 @@ from holdfast.model.spec import Spec
 from holdfast.model.staging import Staging
 from holdfast.runner.authority import now
 from holdfast.runner.vault import Vault
-from tests.support.applications import file, refused
+from tests.support.applications import file
 from tests.support.cli import Desk
 from tests.support.cluster_files import build_spec, cluster_file
 
@@ -90,8 +90,16 @@ def test_no_secret_reaches_a_build_or_the_command_line_of_a_container() -> None:
     build = recipe(spec_of(f"{LOGIN}, MODE: fast", f"{PROGRAM}, build: [make]").layers["app"], STABLE, lambda _: "")
     assert build
     assert build.environment == {"MODE": "fast"}
-    assert '"--env=LOGIN"' in file(make_design(spec_of(LOGIN, IMAGE)), "app@a", "/etc/systemd/system/app.service")
-    assert "HOME cannot refer to" in refused(text_of("HOME: '/@@SALT@@'", IMAGE))
+    assert "LOGIN" not in file(make_design(spec_of(LOGIN, IMAGE)), "app@a", "/etc/systemd/system/app.service")
+
+
+def test_the_build_of_an_image_has_the_firewall_rules_of_its_application() -> None:
+    design = make_design(spec_of("", IMAGE))
+    (table,) = design.hook_results(lambda engine: engine.releases.build_rules, "app").values()
+    chain = table[table.index("chain of-app {") :].removesuffix("}\n")
+    assert chain in file(design, "firewall@a", "/etc/holdfast/outgoing.nft")
+    assert "jump of-app" in table
+    assert 'skuid "' not in table, "no user exists before the first apply"
 
 
 def test_php_listens_where_the_edge_expects_it() -> None:

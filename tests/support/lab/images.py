@@ -5,6 +5,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from holdfast.components.app.spec import app_name
+from holdfast.model.folders import first_container_id
+from holdfast.model.volumes import container_root_prefix
+from holdfast.runner.onhost.image_build import STORES
 from tests.support.lab.alert_receivers import self_signed
 from tests.support.lab.cluster import LabCluster
 
@@ -20,11 +24,29 @@ if podman image exists "$1" 2>/dev/null; then exit; fi
 apt-get update -q >/dev/null
 apt-get install -y -q --no-install-recommends podman catatonit mmdebstrap >/dev/null
 printf '[global]\\nbreak-system-packages = true\\n' >/root/pip.conf
-mmdebstrap --quiet --variant=minbase --include=ca-certificates,python3-pip,python-is-python3 \\
+mmdebstrap --quiet --skip=output/dev --variant=minbase --include=ca-certificates,python3-pip,python-is-python3 \\
     --customize-hook='copy-in /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs' \\
     --customize-hook='copy-in /root/pip.conf /etc' trixie - /etc/apt/sources.list |
     podman import --quiet - "$1"
 """
+# Arguments: the image, the application's store, its first ID, and the command that runs as its containers' root.
+LEND = """
+set -euo pipefail
+image=$1 store=$2 id=$3
+shift 3
+install --directory --owner="$id" --group="$id" "$store"
+podman save "$image" | unshare --mount sh -ec '
+    mount --bind "$0" /var/lib/containers
+    mkdir --parents /var/cache/containers
+    for path in /run /dev/shm /var/cache/containers; do mount --types tmpfs scratch $path; done
+    cd /; HOME=/run exec "$@" --mount podman load --quiet' "$store" "$@"
+"""
+# Arguments: a running container, then those of `podman exec`, which by itself lacks the application's variables.
+_EXEC = """
+mapfile -d '' variables < "/proc/$(podman container inspect --format='{{.State.Pid}}' "$0")/environ"
+exec podman exec "${variables[@]/#/--env=}" "$@"
+"""
+EXEC_WITH_VARIABLES = ("bash", "-ec", _EXEC)
 PUSH = """
 set -eu
 printf %s "$2" | podman login --username="$1" --password-stdin "$3"
@@ -38,6 +60,14 @@ podman rmi "$3/$5"
 def import_base(cluster: LabCluster, host: str, name: str) -> None:
     """Have a host know a base image with Python, as if it had fetched it."""
     cluster.inside(host, "bash", "-c", BASE, "sh", name, timeout_s=300)
+
+
+def lend(cluster: LabCluster, host: str, image: str, layer: str) -> None:
+    """Copy an image that a host has into the store of an application's builds."""
+    application = cluster.design.spec.layers[layer]
+    store, first_id = STORES / app_name(application), first_container_id(application)
+    arguments = (image, str(store), str(first_id), *container_root_prefix(first_id))
+    cluster.inside(host, "bash", "-c", LEND, "sh", *arguments, timeout_s=120)
 
 
 @contextmanager

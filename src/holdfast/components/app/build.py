@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
-from holdfast.components.app.containers import CONTAINER_PACKAGES, PODMAN, as_container_root, image_check_unit_file
+from holdfast.components.app.containers import CONTAINER_PACKAGES, PODMAN, as_container_root, podman_files
 from holdfast.components.app.environment import (
     environment_variables,
     generated_secret_name,
@@ -50,6 +50,7 @@ from holdfast.components.app.units import (
     ports_drop_in,
     render_app_unit,
     render_runner_script,
+    variables_program,
 )
 from holdfast.components.app.volumes import SEED_STALL_S, settings_path, volume_parts
 from holdfast.components.app.workers import restart_timeout_s, single_target_name, worker_parts
@@ -175,8 +176,8 @@ def build(context: Context) -> tuple[Part, ...]:
         application_user(layer),
         *_directories(context.spec, layer),
         _environment_file_part(context),
-        *((image_check_unit_file(), *volume_parts(context.spec, layer)) if options.image else ()),
-        *((container_program(context, PODMAN),) if options.image else ()),
+        *((*podman_files(), *volume_parts(context.spec, layer)) if options.image else ()),
+        container_program(context, PODMAN) if options.image else variables_program(),
         *memory_limit_parts(context),
         File(program_path(layer, "run"), render_runner_script(context), mode=0o755),
         *_settings_parts(context),

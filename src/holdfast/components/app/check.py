@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 
-from holdfast.components.app.environment import LINKER_VARIABLES, REFERENCE, container_only_variables
+from holdfast.components.app.environment import REFERENCE
 from holdfast.components.app.network import check_network
 from holdfast.components.app.spec import (
     NO_DATABASE,
@@ -146,12 +146,11 @@ def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
-    """Refuse variables that would get two values, or that would make root load an application's library."""
+    """Refuse variables that would get two values, or that the application cannot take."""
     options = AppOptions.of(layer)
     reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
     for name, text in options.environment.items():
-        option, library_paths = f"environment.{name}", re.split("[: ]", text)
-        is_for_linker = LINKER_VARIABLES.fullmatch(name)
+        option = f"environment.{name}"
         # A reserved variable may be overridden on purpose: to rebuild its URL in another form from @@NAME@@
         # references, or to point DATABASE_URL at a database outside the cluster.
         is_deliberate = REFERENCE.search(text) or (name == "DATABASE_URL" and options.database == NO_DATABASE)
@@ -159,30 +158,13 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
             yield option, f"{name} is set by the layer itself", "leave it out"
         elif "." in name and not options.image:
             yield option, f"{name} has a dot, which is allowed only with `image`", "write _ instead"
-        elif REFERENCE.search(text) and (is_for_linker or name in container_only_variables(layer)):
-            # A secret must not appear on podman's command line, which is how a container gets these variables. The
-            # value of a linker variable must be literal, so that its paths can be checked below.
-            yield option, f"{name} cannot refer to a variable or secret", "write the value itself"
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
             yield option, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out"
-        elif is_for_linker and not options.image and not all(map(_is_system_library, library_paths)):
-            reason = "the variable also affects the commands that the application's unit runs as root"
-            hint = f"set it in `command` instead: env {name}=… PROGRAM"
-            yield option, f"{name} may name only files below /usr: {reason}", hint
     for name in options.secrets:
         if name in (*reserved, "HOST", "PORT"):
             yield "secrets", f"{name} is set by the layer itself", "leave it out"
         elif name in options.environment:
             yield "secrets", f"{name} is already set in `environment`", "keep one of the two"
-
-
-def _is_system_library(path: str) -> bool:
-    """Return whether one item in the value of a linker variable can refer only to the system's libraries.
-
-    A library name without a slash qualifies, because the dynamic linker looks it up in the system's folders. So does
-    a single digit, as in ``LD_DEBUG=0``.
-    """
-    return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 
 
 def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:

@@ -4,10 +4,11 @@ A release is the image itself, as a directory in the OCI layout. Podman loads it
 the unpacked layers. Losing that cache costs only seconds.
 """
 
+import json
 import shlex
 from collections.abc import Callable, Iterator
 
-from holdfast.components.app.environment import CA_FILE, container_only_variables, environment_variables
+from holdfast.components.app.environment import CA_FILE
 from holdfast.components.app.network import podman_run_command
 from holdfast.components.app.spec import (
     REGISTRY_PASSWORD,
@@ -17,15 +18,17 @@ from holdfast.components.app.spec import (
     app_name,
     container_id_range,
     current_release,
+    environment_file,
     install_dir,
 )
 from holdfast.components.app.volumes import volume_options
 from holdfast.model.component import Context
 from holdfast.model.parts import File
-from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
+from holdfast.model.programs import LIBRARY, launcher_file
+from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
-from holdfast.model.volumes import IDS_PER_APP, container_root_prefix, id_map_options, unpack_options
+from holdfast.model.volumes import container_root_prefix, id_map_options, unpack_options
 
 CONTAINER_PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -34,13 +37,19 @@ IMAGE_CHECK_UNIT = "holdfast-image-check.service"
 ARCHIVE_SUFFIXES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _IMAGE_TAG = "holdfast/built"
-# This variable keeps `podman build` from using ID-mapped mounts. Root is unmapped on such a mount, so a COPY of
-# a folder would fail with EOVERFLOW.
-_NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
-# A power cut can damage the images that podman has unpacked. So the first container or build after each boot checks
-# podman's storage.
-_CHECKED_FILE = "/run/holdfast-images-checked"
-_CHECK_STORAGE = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force; touch {_CHECKED_FILE}; }}"
+# This annotation of a container names the file with its variables, for `service/oci_hook.py`.
+ENVIRONMENT_ANNOTATION = "holdfast.environment"
+_HOOKS_DIR = f"{LIBRARY}/oci-hooks"
+# A power cut can damage the images that podman has unpacked. So each store is checked at its first use after a boot.
+_CHECK_STORAGE = "test -e {marker} || {{ " + PODMAN + " system check --repair --force; touch {marker}; }}"
+_BUILD_ENVIRONMENT = {
+    # Each command of a build has a /tmp of its own, so a login to a registry ends with the command.
+    "REGISTRY_AUTH_FILE": "/tmp/registry.json",  # noqa: S108
+    # The folders of `RUN --mount=type=cache` are kept here, in the application's store.
+    "TMPDIR": "/var/lib/containers",
+}
+# An image may have owners beyond the application's range of IDs. It is still saved with its original owners.
+_UNPACKING_PODMAN = "podman --storage-opt=.ignore_chown_errors=true"
 # Extracts the image's name from the output of `podman load`.
 _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 
@@ -54,25 +63,19 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
     # already has.
     save_command = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
     final_commands = (
-        _CHECK_STORAGE,
-        *_login_commands(options),
-        _obtain_image_command(layer),
-        "find . -mindepth 1 -delete",
-        save_command,
+        _CHECK_STORAGE.format(marker="~/checked"),
+        " && ".join((*_login_commands(options), _obtain_image_command(options))),
+        f"find . -mindepth 1 -delete && {save_command}",
+        "podman image prune --force --external --filter=until=336h",
     )
-    description = options.image if options.source else "an image"
-    secrets = (REGISTRY_PASSWORD,) if options.registry else ()
-    # The registry login goes into the build's own runtime folder. By default podman would store the password where
-    # any later root session could use it.
-    auth_env = {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"} if options.registry else {}
     return Recipe(
         install_dir(layer),
-        CONTAINER_PACKAGES,
+        (*CONTAINER_PACKAGES, "nftables"),
         finish=final_commands,
-        environment=auth_env,
-        secrets=secrets,
+        environment=_BUILD_ENVIRONMENT,
+        secrets=(REGISTRY_PASSWORD,) if options.registry else (),
         on_server=True,
-        what=description,
+        what=options.image if options.source else "an image",
     )
 
 
@@ -83,32 +86,30 @@ def _login_commands(options: AppOptions) -> Iterator[str]:
         yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={shlex.quote(user)} --password-stdin {registry}'
 
 
-def _obtain_image_command(layer: Layer) -> str:
+def _obtain_image_command(options: AppOptions) -> str:
     """Return the command that pulls, loads or builds the image, and tags it as `_IMAGE_TAG`."""
-    options = AppOptions.of(layer)
     image = shlex.quote(options.image)
     if options.image.startswith("docker://"):
         # The prefix makes podman resolve a short name as Docker does. `podman tag` rejects the prefix, so the image
         # is tagged by its ID.
-        return f'image_id=$(podman pull --quiet {image}) && podman tag "$image_id" {_IMAGE_TAG}'
+        return f'image_id=$({_UNPACKING_PODMAN} pull --quiet {image}) && podman tag "$image_id" {_IMAGE_TAG}'
     if not options.source:
-        return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
+        return f"{_UNPACKING_PODMAN} pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVE_SUFFIXES):
-        return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
-    # The Containerfile's RUN lines get the user IDs of the application's containers. If they ran as the host's root,
-    # the firewall would not restrict them.
-    id_maps = " ".join(
-        f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid")
-    )
+        load_command = f"{_UNPACKING_PODMAN} load --quiet --input={image}"
+        return f'podman tag "$({load_command} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
     # With --pull=newer, the build falls back to the cached base image if the registry is unreachable.
-    return f"{_NO_IDMAP} podman build --network=host {id_maps} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
+    return f"{_UNPACKING_PODMAN} build --network=host --pull=newer --tag={_IMAGE_TAG} --file={image} ."
 
 
-def image_check_unit_file() -> File:
-    """Return the unit that checks podman's storage after a boot. All containers of the host wait for it."""
-    return File(
-        f"/etc/systemd/system/{IMAGE_CHECK_UNIT}", render(__package__, "image-check.service.j2", check=_CHECK_STORAGE)
-    )
+def podman_files() -> Iterator[File]:
+    """Yield what all containers of a host share: podman's hook, and the unit that checks its storage after a boot."""
+    check = _CHECK_STORAGE.format(marker="/run/holdfast-images-checked")
+    yield File(f"/etc/systemd/system/{IMAGE_CHECK_UNIT}", render(__package__, "image-check.service.j2", check=check))
+    launcher = launcher_file(f"{LIBRARY}/oci-hook", "app oci_hook", ENVIRONMENT_ANNOTATION)
+    hook = {"version": "1.0.0", "hook": {"path": launcher.path}, "when": {"always": True}, "stages": ["precreate"]}
+    yield launcher
+    yield File(f"{_HOOKS_DIR}/holdfast.json", json.dumps(hook) + "\n")
 
 
 def container_command(context: Context, name: str, command: str, *, is_web_server: bool) -> str:
@@ -118,7 +119,8 @@ def container_command(context: Context, name: str, command: str, *, is_web_serve
     # journal's socket instead. A socket cannot be opened as /dev/stderr, so Apache, nginx and PHP would not start.
     arguments = (f"--name={name}", "--replace", "--log-driver=none", f"oci:{directory}", *shlex.split(command))
     run_command = podman_run_command(context, is_web_server=is_web_server)
-    return " ".join((run_command, *container_options(context), *map(shlex.quote, arguments)))
+    variables = f"--annotation={ENVIRONMENT_ANNOTATION}={environment_file(context.layer)}"
+    return " ".join((run_command, *container_options(context), variables, *map(shlex.quote, arguments)))
 
 
 def unpack_command(layer: Layer) -> str:
@@ -149,13 +151,10 @@ def as_container_root(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def container_options(context: Context) -> Iterator[str]:
-    """Yield the podman options for all containers of an application.
-
-    Most environment variables are passed by name only, and podman takes their values from its own environment.
-    """
+    """Yield the podman options for all containers of an application. The caller adds `ENVIRONMENT_ANNOTATION`."""
     data_dir = app_data_dir(context.layer)
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
-    yield from ("--rm", "--quiet", "--init", "--cgroups=disabled")
+    yield from ("--rm", "--quiet", "--init", "--cgroups=disabled", f"--hooks-dir={_HOOKS_DIR}")
     first_id, _ = container_id_range(context.layer)
     yield from id_map_options(first_id)
     # These capabilities suffice for images that start as root, prepare their files and then switch to another user.
@@ -164,7 +163,3 @@ def container_options(context: Context) -> Iterator[str]:
     # `data_dir` is mounted a second time only for the flag U, which makes podman chown it to the image's user.
     yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
     yield from volume_options(context.spec, context.layer)
-    yield from (f"--env={name}" for name in environment_variables(context))
-    yield from (
-        shlex.quote(f"--env={name}={text}") for name, text in sorted(container_only_variables(context.layer).items())
-    )

@@ -26,10 +26,6 @@ from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, L
 CA_FILE = "/etc/holdfast/ca.crt"
 # A *reference*, @@NAME@@, in a value of the option ``environment``. It stands for a Holdfast variable or a secret.
 REFERENCE = re.compile(r"@@([A-Z_][A-Z0-9_]*)@@")
-# The variables of ld.so(8) that make a program load or write files. Other names that begin with LD_ are harmless.
-LINKER_VARIABLES = re.compile(r"LD_(AUDIT|LIBRARY_PATH|ORIGIN_PATH|PRELOAD|(DEBUG|PROFILE)(_OUTPUT)?)")
-# Variables that control where podman, which runs as root, looks for programs and settings.
-_PODMAN_VARIABLES = re.compile(rf"HOME|PATH|TMPDIR|(XDG|CONTAINERS)_\w*|{LINKER_VARIABLES.pattern}")
 
 
 def generated_secret_name(layer: Layer, variable: str) -> str:
@@ -41,17 +37,6 @@ def private_config_file(layer: Layer, path: str, text: str) -> File:
     """Return a configuration file that only the application may read, because it can contain passwords."""
     group = app_name(layer)
     return File(path, text, group=group, mode=0o640, unit=app_unit(layer), effect=Effect.RESTART, sensitive=True)
-
-
-def container_only_variables(layer: Layer) -> dict[str, str]:
-    """Return the variables that are passed to the container only, and are not set for podman itself.
-
-    Podman runs as root, and these variables could make it load files from a folder that the container can write to.
-    Variables with a dot in their names are also included, because systemd does not accept such names.
-    """
-    options = AppOptions.of(layer)
-    environment = options.environment if options.image else {}
-    return {name: text for name, text in environment.items() if _PODMAN_VARIABLES.fullmatch(name) or "." in name}
 
 
 def environment_variables(context: Context) -> dict[str, str]:
@@ -126,14 +111,13 @@ def _with_user_variables(context: Context, provided: dict[str, str]) -> dict[str
     A variable is left out if one of its references has no value, as on a staging copy, which has no cache.
     """
     variables, known_variables = dict(provided), _reference_only_variables(context) | provided
-    container_only = container_only_variables(context.layer)
     for name, text in AppOptions.of(context.layer).environment.items():
         # The pieces at even indexes are literal text, and those at odd indexes are the names of references.
         pieces = REFERENCE.split(text)
         references = set(pieces[1::2])
         # A secret of the same name overrides the option, unless the option's value refers to that secret.
         is_replaced_by_secret = name in operator_variable_names(context) and name not in references
-        if references <= known_variables.keys() and name not in container_only and not is_replaced_by_secret:
+        if references <= known_variables.keys() and not is_replaced_by_secret:
             variables[name] = "".join(
                 known_variables[piece] if index % 2 else escape_marks(piece) for index, piece in enumerate(pieces)
             )

@@ -4,6 +4,7 @@ import shlex
 from dataclasses import dataclass
 
 from holdfast.components.app.containers import (
+    ENVIRONMENT_ANNOTATION,
     IMAGE_CHECK_UNIT,
     container_command,
     container_options,
@@ -35,6 +36,7 @@ from holdfast.model.component import Context
 from holdfast.model.folders import MOUNT_ROOT
 from holdfast.model.live_import import opened_file
 from holdfast.model.parts import File, escape_marks
+from holdfast.model.programs import LIBRARY
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import split_release_name
 from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE
@@ -67,6 +69,7 @@ SANDBOX = (
     "SystemCallFilter=@system-service",
     "SystemCallErrorNumber=EPERM",
 )
+_VARIABLES_PROGRAM = f"{LIBRARY}/with-variables"
 _WAIT_FOR_FILE = 'echo "waiting for the import"; until [ -e "$0" ]; do sleep 1; done; exec "$@"'
 
 
@@ -113,6 +116,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         start_delay_s = role.stop_s + SWITCH_NOTICE_S if role.is_single else 0
         command = after_folder_opens(context.spec, layer, command)
         command = f"{GATE_PROGRAM} {start_delay_s:g} {role.stop_s:g} {command}"
+    if not container:
+        command = f"{_VARIABLES_PROGRAM} {command}"
     return _render(
         context,
         "app.service.j2",
@@ -138,6 +143,11 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         in_charge=IN_CHARGE,
         import_gate=import_gate,
     )
+
+
+def variables_program() -> File:
+    """Return the program that gives a plain application its variables, once it runs as the application's user."""
+    return File(_VARIABLES_PROGRAM, render(__package__, "with-variables.sh.j2"), mode=0o755)
 
 
 def _import_gate(context: Context) -> str:
@@ -205,7 +215,7 @@ def render_runner_script(context: Context) -> str:
     if AppOptions.of(context.layer).image:
         options = escape_marks(" ".join(container_options(context)))
         podman_run = podman_run_command(context, is_web_server=False)
-        return _render(context, "run-container.sh.j2", run=podman_run, options=options)
+        return _render(context, "run-container.sh.j2", run=podman_run, options=options, key=ENVIRONMENT_ANNOTATION)
     mounts, mount_paths = _mounts(context, "$directory"), paths_to_mount_points(context.layer)
     return _render(context, "run.sh.j2", bin_dirs=DEPENDENCY_BIN_DIRS, mounts=mounts, mount_paths=mount_paths)
 

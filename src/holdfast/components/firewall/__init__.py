@@ -1,10 +1,10 @@
 """A packet filter whose rules are derived from the design."""
 
-from holdfast.components.firewall.build import build
+from holdfast.components.firewall.build import build, render_build_table
 from holdfast.components.firewall.inspection import inspections
 from holdfast.components.firewall.lockout import declare
 from holdfast.components.firewall.probes import probes
-from holdfast.model.contract import Component, Diagnostics, on_all_hosts
+from holdfast.model.contract import Component, Diagnostics, Releases, on_all_hosts
 
 component = Component(
     name="firewall",
@@ -14,5 +14,6 @@ component = Component(
     build=build,
     probes=probes,
     system=True,
+    releases=Releases(build_rules=render_build_table),
     diagnostics=Diagnostics(inspections=inspections),
 )

@@ -4,13 +4,16 @@ A flow is a connection that some member (a component on one host) needs.
 """
 
 import re
+from dataclasses import replace
 from functools import partial
 from zlib import crc32
 
 from holdfast.components.firewall.lockout import lockout_parts
 from holdfast.components.firewall.readings import RELOADED_MARKER
 from holdfast.model.component import FIREWALL_TABLES, TUNNEL_INTERFACE, Context, Flow
+from holdfast.model.egress import EgressRules
 from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User, running_unit
+from holdfast.model.recipe import BUILD_TABLE
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
@@ -120,14 +123,26 @@ def render_duplication_table(context: Context) -> str:
 
 def render_outgoing_table(context: Context) -> str:
     """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
-    user_names = (allowance.untrusted.user.name for allowance in context.egress.allowed)
+    return _render_egress(context.spec, OUTGOING_TABLE, context.egress, only_ids=False)
+
+
+def render_build_table(context: Context, layer: str) -> str | None:
+    """Return the table that restricts the build of a layer's image; None if this host runs no such image.
+
+    A build comes before the apply, so the outgoing table may not know the layer yet, and its user may not exist.
+    """
+    allowed = tuple(each for each in context.egress.allowed if each.untrusted.layer == layer and each.untrusted.ids)
+    rules = replace(context.egress, allowed=allowed, unauthenticated=())
+    return _render_egress(context.spec, BUILD_TABLE, rules, only_ids=True) if allowed else None
+
+
+def _render_egress(spec: Spec, table: str, rules: EgressRules, *, only_ids: bool) -> str:
+    user_names = (allowance.untrusted.user.name for allowance in rules.allowed)
     # The rules mark the connections of each untrusted user with a number. It is a checksum of the user's name, so
     # that it stays the same when other users are added.
     marks = {name: crc32(name.encode()) for name in user_names}
-    addresses = _trusted_addresses(context.spec)
-    return render(
-        __package__, "outgoing.nft.j2", table=OUTGOING_TABLE, rules=context.egress, members=addresses, marks=marks
-    )
+    values = {"table": table, "rules": rules, "members": _trusted_addresses(spec), "marks": marks}
+    return render(__package__, "outgoing.nft.j2", only_ids=only_ids, **values)
 
 
 def _trusted_addresses(spec: Spec) -> list[str]:

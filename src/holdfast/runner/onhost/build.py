@@ -15,7 +15,7 @@ import subprocess
 import tarfile
 import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
@@ -24,6 +24,7 @@ from holdfast.host import commands, files
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import LEDGER, read_ledger
 from holdfast.host.locks import LockBusyError, hold_lock
+from holdfast.runner.onhost import image_build
 from holdfast.runner.onhost import packages as apt
 from holdfast.runner.onhost.archives import NOBODY, chown_tree, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
@@ -53,6 +54,7 @@ SANDBOX_PROPERTIES = (
     *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "NoNewPrivileges=yes", "CapabilityBoundingSet="),
     *("ProtectProc=invisible", "ProtectControlGroups=yes", "ProtectKernelTunables=yes", "RestrictSUIDSGID=yes"),
 )
+AS_NOBODY = (f"--uid={NOBODY}", f"--gid={NOBODY}", *(f"--property={each}" for each in SANDBOX_PROPERTIES), "--")
 # The services that customers use take priority over a build.
 RESOURCE_PROPERTIES = (*LOW_PRIORITY_PROPERTIES, "OOMScoreAdjust=900", "MemoryMax=70%")
 TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--numeric-owner")
@@ -63,7 +65,8 @@ def answer(request: Data) -> Data:
     """Build a release or its dependencies, and stream the results back. Raises HostError.
 
     The request has the fields of a `Recipe`. Among them, ``install`` and ``finish`` are the shell commands that build
-    the dependencies and the release, and ``on_server`` means that they run outside the build root. It also has:
+    the dependencies and the release, and ``on_server`` means that they build an image. It also has:
+    - ``first_id``, ``rules``: see `image_build.py`.
     - ``outputs``: what to build: "dependencies", "release" or both.
     - ``release_dir``, ``dependencies_dir``: the directories in which servers keep the release and its dependencies.
     - ``known_pieces``: the pieces of the release that need not be sent back.
@@ -92,7 +95,10 @@ def run_recipe(request: Data, source: IO[bytes]) -> None:
     """Build the requested ``outputs``, and send them to the operator. Raises HostError."""
     if request["on_server"]:
         ensure_packages(request["packages"])
-    root = FOLDER / "server" if request["on_server"] else ensure_build_root(request["packages"], request["home"])
+        with image_build.prepared(FOLDER / "server", request) as root:
+            build_release(root, None, request, source)
+        return
+    root = ensure_build_root(request["packages"], request["home"])
     dependencies_dir = path_in_root(root, request["dependencies_dir"]) if request["install"] else None
     if dependencies_dir and (unfinished_marker(dependencies_dir).exists() or not dependencies_dir.exists()):
         install_dependencies(root, dependencies_dir, request)
@@ -172,7 +178,7 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> N
         for name, text in request["inputs"].items():
             files.replace(dependencies_dir / name, text.encode(), 0o644)
         chown_tree(dependencies_dir, NOBODY)
-        run_build_commands(root, request["dependencies_dir"], request["install"], {}, SYSTEM_PATH)
+        run_build_commands(root, request["dependencies_dir"], request["install"], {"PATH": SYSTEM_PATH}, AS_NOBODY)
         check_build_output(dependencies_dir)
     except BaseException:
         files.remove(dependencies_dir)
@@ -197,13 +203,14 @@ def build_release(root: Path, dependencies_dir: Path | None, request: Data, sour
         links = [entry.name for entry in dependencies_dir.iterdir() if entry.is_dir()] if dependencies_dir else []
         for name in links:
             files.link(release_dir / name, f"{request['dependencies_dir']}/{name}")
-        if not request["on_server"]:
-            chown_tree(release_dir, NOBODY)
-        bin_dirs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
-        search_path = ":".join((*bin_dirs, SYSTEM_PATH))
-        run_build_commands(
-            root, request["release_dir"], request["finish"], request["environment"], search_path, request["on_server"]
-        )
+        if request["on_server"]:
+            owner, sandbox, bin_dirs = request["first_id"], image_build.sandbox(request, BUILD_HOME), []
+        else:
+            owner, sandbox = NOBODY, AS_NOBODY
+            bin_dirs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
+        chown_tree(release_dir, owner)
+        environment = request["environment"] | {"PATH": ":".join((*bin_dirs, SYSTEM_PATH))}
+        run_build_commands(root, request["release_dir"], request["finish"], environment, sandbox)
         send_release(release_dir, links, request["known_pieces"])
     finally:
         files.remove(release_dir)
@@ -286,20 +293,20 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
 
 
 def run_build_commands(
-    root: Path, folder: str, shell_commands: list[str], environment: Data, search_path: str, on_server: bool = False
+    root: Path, folder: str, shell_commands: list[str], environment: Data, sandbox: Sequence[str]
 ) -> None:
-    """Run shell commands in sequence in a directory of the build root. Raises HostError at the first that fails."""
-    properties = [f"WorkingDirectory={path_in_root(root, folder) if on_server else folder}"]
-    if not on_server:
-        properties += [f"RootDirectory={root}", f"User={NOBODY}", f"Group={NOBODY}", *SANDBOX_PROPERTIES]
-    properties += [*RESOURCE_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}"]
-    variables = {"LANG": "C.UTF-8", **environment, "HOME": BUILD_HOME, "PATH": search_path}
+    """Run shell commands in sequence in a directory of the build root. Raises HostError at the first that fails.
+
+    ``sandbox`` has the last arguments of systemd-run before the command. They determine its user.
+    """
+    properties = [f"RootDirectory={root}", f"WorkingDirectory={folder}", f"EnvironmentFile={SECRETS_FILE}"]
+    variables = {"LANG": "C.UTF-8", **environment, "HOME": BUILD_HOME}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
-    argv += [f"--property={setting}" for setting in properties]
+    argv += [f"--property={setting}" for setting in (*properties, *RESOURCE_PROPERTIES)]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
     for command in shell_commands:
         emit_event(event="note", text=command)
-        run_with_progress([*argv, "--", "/bin/sh", "-ec", command], command)
+        run_with_progress([*argv, *sandbox, "/bin/sh", "-ec", command], command)
 
 
 def run_with_progress(argv: list[str], label: str) -> None:
