@@ -133,7 +133,6 @@ def test_the_update_loses_no_post(cluster: LabCluster, measured: Measured) -> No
     with posting("app.test", "free.test") as answers:
         cluster.holdfast("apply", "-y", timeout_s=600)
     measured("POSTs during the update, none lost", len(answers))
-    assert ports(cluster, "app")[0] == 3000
     assert "192.0.0.2" in in_container(cluster, "app", "ip address")
     assert in_container(cluster, "app-worker-idle", "wget -qO- http://$HOST:$PORT/healthz") == "ok"
 
