@@ -49,7 +49,9 @@ layers:
 @pytest.fixture(scope="module", params=SITES)
 def move(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Move]:
     site, network = SITES[request.param], NETWORKS[request.param]
-    spec = SPEC.format(name=request.param, network=network, layers=site.layers)
+    # The old server sorts text by another locale, which an import refuses unless the file chooses an order.
+    layers = site.layers.replace("database: {}", "database: {collation: C.UTF-8}")
+    spec = SPEC.format(name=request.param, network=network, layers=layers)
     with (
         own_cluster(
             tmp_path_factory, request.param, spec, write_source=site.write_source, options=LARGE_DISKS
@@ -143,7 +145,11 @@ def test_the_old_site_can_be_reopened_and_an_abort_leaves_no_trace(move: Move) -
     with straight_to(move.site, move.old).running() as stale:
         move.start()
         move.await_facts(lambda facts: "database" in facts)
-        assert move.traces() != traces
+        # Repeating the command replaces the keys, of which each host has one.
+        move.start()
+        assert re.findall(r'run serve (.)".*from="[\d.]+\.(\d+)"', move.traces()) == [
+            ("a", "11"), ("b", "12"), ("c", "13")
+        ]  # fmt: skip
         with move.cluster.running("app", "import", "--abort", "-y"):
             move.await_state("aborted", timeout_s=60)
         move.cluster.holdfast("app", "import", "--abort", "-y", timeout_s=COPY_TIMEOUT_S)
@@ -184,7 +190,7 @@ def test_wordpress_moves_from_mariadb_with_a_short_pause(
     move, cluster, network = wordpress, wordpress.cluster, NETWORKS["wordpress"]
     orders = grow_old_site(move, tmp_path)
     servers = (f"a={network}.11", f"b={network}.12", f"c={network}.13", "--vip", f"{network}.100")
-    source = ("--from", f"{move.old.address}:{FOLDER}")
+    source = ("--from", f"{move.old.address}:{FOLDER}", "--site", f"http://{move.old.address}")
     with straight_to(move.site, move.old).running() as stale:
         cluster.holdfast("app", "move", str(cluster.folder / "old"), *servers, *source, "-y", timeout_s=1200)
         local_copy = find_upload_folders(cluster.design, "app", "wp-content/uploads")[0].local_copy

@@ -80,7 +80,8 @@ def test_a_cluster_moves_to_the_next_debian(
         old.inside("b", "python3", "-c", PLANT_CERTIFICATE)
         with through_cluster(shop, old).running() as stale:
             stale.await_writes()
-            new.holdfast("app", "import", "--from", str(old.file), "--replace", "-y", timeout_s=TIMEOUT_S)
+            source = ("--from", str(old.file), "--site", f"https+insecure://{old.design.spec.edge.vip}")
+            new.holdfast("app", "import", *source, "--replace", "-y", timeout_s=TIMEOUT_S)
             with through_cluster(shop, new, old.authority).running() as moved:
                 moved.await_writes()
                 new.holdfast("app", "import", "--cutover", "-y", timeout_s=TIMEOUT_S)

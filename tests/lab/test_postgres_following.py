@@ -270,6 +270,10 @@ def test_a_copy_that_is_kept_without_a_cutover_is_usable(move: Move) -> None:
     move.follower.stop(keep_data=True)
     assert move.on_new(ORDER) == "1101"
     assert move.on_new("SELECT count(*) FROM tenants;") == "1"
+    # A host that missed the end must not load the old data again.
+    with pytest.raises(HostError, match="the import has ended"):
+        move.follower.follow()
+    assert move.on_new(ORDER) == "1102"
 
 
 def test_an_abort_during_a_failing_copy_leaves_no_trace(move: Move) -> None:

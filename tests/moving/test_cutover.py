@@ -1,11 +1,15 @@
 """The cutover's record on the old server: whatever is killed, and whenever, exactly one side serves in the end."""
 
 import ast
+import ctypes
+import mmap
 import os
+import re
 import stat
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -17,6 +21,7 @@ from holdfast.model import cutover
 from holdfast.model.cutover import Record
 from holdfast.moving.old_server import list_program_files
 from holdfast.moving.service import old_server, old_site
+from holdfast.moving.service.access import Grant
 from holdfast.moving.service.old_server import Session
 from holdfast.moving.service.old_site import OldSite
 
@@ -234,6 +239,34 @@ def test_an_upload_that_is_still_open_cancels_the_cutover(server: Server) -> Non
     assert server.state == cutover.COMMITTED
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can start a process as another user")
+@pytest.mark.parametrize("handle", ["working directory", "descriptor"])
+def test_a_process_inside_a_subfolder_cancels_the_cutover(server: Server, handle: str) -> None:
+    (subfolder := server.uploads / "2026").mkdir()
+    descriptor = os.open(subfolder, os.O_RDONLY)
+    options: dict[str, Any] = {"pass_fds": [descriptor]} if handle == "descriptor" else {"cwd": subfolder}
+    with subprocess.Popen(("cat",), stdin=subprocess.PIPE, user="nobody", **options):
+        server.cut_over()
+    assert server.site.read_record().failure.endswith(f"works in the folder {subfolder}")
+    # This process still has the folder open, but root could write anyway.
+    server.cut_over()
+    os.close(descriptor)
+    assert server.state == cutover.COMMITTED
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can follow the links to mapped files")
+def test_a_mapped_file_cancels_the_cutover(server: Server) -> None:
+    (server.uploads / "index").write_text("x")
+    # Python's own mmap would keep a descriptor open.
+    libc = ctypes.CDLL(None)
+    libc.mmap.restype = ctypes.c_void_p
+    with (server.uploads / "index").open("r+b") as file:
+        address = libc.mmap(None, 1, mmap.PROT_WRITE, mmap.MAP_SHARED, file.fileno(), ctypes.c_long(0))
+    server.cut_over()
+    libc.munmap(ctypes.c_void_p(address), 1)
+    assert server.site.read_record().failure.endswith("index open for writing")
+
+
 def test_no_pause_begins_without_the_operator() -> None:
     record = cutover.begin_attempt(Record(cutover.FOLLOWING), ("database",), (), LIMIT_S, "boot", 0)
     record = cutover.vote(record, "database", 1, cutover.VERIFYING)
@@ -244,18 +277,33 @@ def test_no_pause_begins_without_the_operator() -> None:
 @pytest.mark.parametrize("before", [None, b"ssh-ed25519 AAAA owner\n", b"ssh-ed25519 AAAA no final newline"])
 def test_revoking_the_key_restores_the_file(tmp_path: Path, before: bytes | None) -> None:
     site, keys_file = OldSite(tmp_path), tmp_path / "authorized_keys"
-    site.store("setup", {"key": "restrict ssh-ed25519 BBBB", "keys_file": str(keys_file), "uid": os.geteuid()})
+    site.store("setup", {"keys_file": str(keys_file), "uid": os.geteuid()})
     if before:
         keys_file.write_bytes(before)
-    for _ in range(2):
-        site.authorize_key()
-    assert keys_file.read_bytes().splitlines() == [b"restrict ssh-ed25519 BBBB", *(before or b"").splitlines()]
-    site.revoke_key()
+    for key in ("BBBB", "CCCC"):
+        site.set_keys([f"restrict ssh-ed25519 {key}"])
+    line = f"restrict ssh-ed25519 CCCC holdfast-cutover-{tmp_path.name}".encode()
+    assert keys_file.read_bytes().splitlines() == [line, *(before or b"").splitlines()]
+    site.set_keys([])
     assert (keys_file.read_bytes() if keys_file.exists() else None) == before
+
+
+def test_each_key_has_a_command_an_address_and_an_end(tmp_path: Path) -> None:
+    site, keys_file = OldSite(tmp_path), tmp_path / "authorized_keys"
+    site.store("setup", {"keys_file": str(keys_file), "uid": os.geteuid()})
+    edge, database = Grant("EDGE", "192.0.2.1", ()), Grant("DATABASE", "192.0.2.2", (), tunnel="127.0.0.1:5432")
+    Session(site).authorize_echo("ECHO")
+    Session(site).authorize({"e": asdict(edge), "d": asdict(database)}, 60)
+    text = re.sub(r'command="[^"]*/run (serve .)",expiry-time="\d{12}"', r"\1", keys_file.read_text())
+    assert [line.rpartition(" ")[0] for line in text.splitlines()] == [
+        'restrict,serve e,from="192.0.2.1" EDGE',
+        'restrict,serve d,from="192.0.2.2",port-forwarding,permitopen="127.0.0.1:5432",'
+        'permitlisten="127.0.0.1:1" DATABASE',
+    ]
 
 
 def test_the_program_has_only_its_own_modules_and_the_syntax_of_python_3_8() -> None:
     sources = {path: text for path, text in list_program_files().items() if text}
-    assert {Path(path).stem for path in sources} == {"run", "old_server", "old_site", "cutover", "listing"}
+    assert {Path(path).stem for path in sources} == {"run", "old_server", "old_site", "access", "cutover", "listing"}
     for text in sources.values():
         ast.parse(text, feature_version=(3, 8))

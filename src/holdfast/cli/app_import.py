@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption, WithoutOption, YesOption
+from holdfast.cli.common import AppOption, FileOption, SiteOption, WithoutOption, YesOption
 from holdfast.model.errors import UsageError
 from holdfast.workflows.clusters import CLUSTER_FILE
 from holdfast.workflows.cutover import abort_import, cut_over
@@ -48,7 +48,7 @@ def app_import(
         ),
     ] = "",
     database: Annotated[str, typer.Option("--database", help="The database on that server, if it has several.")] = "",
-    site: Annotated[str, typer.Option("--site", help="The old site's URL, if it is not on port 443 or 80.")] = "",
+    site: SiteOption = "",
     cutover: Annotated[
         bool, typer.Option("--cutover", help="Finish the live import: take over from the old server.")
     ] = False,

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, YesOption
+from holdfast.cli.common import FileOption, SiteOption, YesOption
 from holdfast.cli.init import parse_servers
 from holdfast.model.errors import UsageError
 from holdfast.moving.wordpress import MoveOptions
@@ -26,6 +26,7 @@ def app_move(
     source: Annotated[
         str, typer.Option("--from", help="Replicate the running site at [USER@]HOST[:PORT]:/PATH, without a dump.")
     ] = "",
+    site: SiteOption = "",
     vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
     url: Annotated[str, typer.Option("--url", help="The site's new address, if it changes.")] = "",
     acme: Annotated[
@@ -66,8 +67,10 @@ def app_move(
     options = MoveOptions(parse_servers(addresses, vip, standby=()), new_host, acme, mail_section, rehearse)
     if source and (rehearse or replace_data):
         raise UsageError("--rehearse and --replace work only with a dump, not with --from")
+    if site and not source:
+        raise UsageError("--site needs --from")
     if source:
-        follow_site(file, folder, source, options, yes)
+        follow_site(file, folder, source, site, options, yes)
     elif dump:
         move_site(file, folder, Path(dump), options, replace_data, yes)
     else:

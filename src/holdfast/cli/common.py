@@ -21,6 +21,14 @@ AppOption = Annotated[str, typer.Option("--app", help=_APP_HELP, show_default=Fa
 TimeoutOption = Annotated[
     float, typer.Option("--timeout", min=1, help="Seconds to wait for an unhealthy member that makes no progress.")
 ]
+SiteOption = Annotated[
+    str,
+    typer.Option(
+        "--site",
+        help="With --from: the old site's URL, unless it has a public certificate on port 443. "
+        "https+insecure:// skips the certificate's check, and http:// forwards visitors unencrypted.",
+    ),
+]
 WithoutOption = Annotated[list[str] | None, typer.Option("--without", help="Skip this host. May be repeated.")]
 ListsOption = Annotated[
     Path | None,

@@ -11,7 +11,8 @@ import os
 import stat
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import NamedTuple
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
 
 # The size that a listing gives for a directory.
 DIRECTORY = -1
@@ -61,22 +62,29 @@ def _list_directory(root: str, prefix: str) -> list[tuple[str, os.stat_result]]:
     return statuses
 
 
+def open_file(root: str, name: str) -> BinaryIO:
+    """Open a regular file below ``root`` without following links. Raises FileNotFoundError if there is none."""
+    descriptor = os.open(root, os.O_PATH)
+    try:
+        for part in name.split("/"):
+            if part == ".." or not stat.S_ISDIR(os.fstat(descriptor).st_mode):
+                raise FileNotFoundError(name)
+            parent, descriptor = descriptor, os.open(part, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
+            os.close(parent)
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+            raise FileNotFoundError(name)
+        return Path(f"/proc/self/fd/{descriptor}").open("rb")
+    finally:
+        os.close(descriptor)
+
+
 def compute_digests(root: str, names: Iterable[str]) -> dict[str, str]:
     """Return the SHA-256 of each of the named files that exists and is a regular file. Raises OSError."""
     digests = {}
     for name in names:
-        with suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError):
-            descriptor = os.open(f"{root}/{name}", os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-            try:
-                if stat.S_ISREG(os.fstat(descriptor).st_mode):
-                    digests[name] = _compute_digest(descriptor)
-            finally:
-                os.close(descriptor)
+        with suppress(FileNotFoundError), open_file(root, name) as file:
+            digest = hashlib.sha256()
+            while chunk := file.read(2**20):
+                digest.update(chunk)
+            digests[name] = digest.hexdigest()
     return digests
-
-
-def _compute_digest(descriptor: int) -> str:
-    digest = hashlib.sha256()
-    while chunk := os.read(descriptor, 2**20):
-        digest.update(chunk)
-    return digest.hexdigest()

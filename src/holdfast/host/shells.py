@@ -21,8 +21,3 @@ class LocalShell:
         user = pwd.getpwnam(command.user)
         identity = (f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--init-groups")
         return ("setpriv", *identity, "env", f"HOME={user.pw_dir}", *command.argv)
-
-
-def as_user(command: Command) -> tuple[str, ...]:
-    """Return the command line that runs ``command.argv`` as its user on another server. Root must run it."""
-    return command.argv if command.user == "root" else ("runuser", "-u", command.user, "--", *command.argv)

@@ -18,6 +18,10 @@ LIVE_IMPORT_PREFIX = "vault/live-import/"
 FORWARD, HOLD, OPEN = "forward", "hold", "open"
 # The range of local ports for SSH tunnels to old databases.
 FIRST_TUNNEL_PORT, TUNNEL_PORT_COUNT = 26000, 300
+# How long the hosts' keys to the old server are valid.
+KEY_DAYS = 30
+RENEWAL_HINT = "to renew the hosts' keys, repeat holdfast app import --from"
+ARMED_SUFFIX = ".armed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +104,14 @@ def opened_file(live_import: LiveImport) -> str:
     return f"/var/lib/holdfast-live-import/{live_import.application}-{live_import.token}.open"
 
 
+def armed_file(live_import: LiveImport) -> str:
+    """Return the marker that the operator's command creates on each host just before the pause of a cutover.
+
+    Without it, a host does not believe the old server that the cutover is committed.
+    """
+    return opened_file(live_import).removesuffix(".open") + ARMED_SUFFIX
+
+
 @dataclass(frozen=True, slots=True)
 class Command:
     """A command for a server, run as the system user ``user``. Secrets belong in ``stdin``, never in ``argv``."""
@@ -115,9 +127,6 @@ class Shell(Protocol):
 
     def run(self, command: Command) -> str:
         """Return the command's standard output. Raises HostError if it fails, or if the server is unreachable."""
-
-    def wrap(self, command: Command) -> tuple[str, ...]:
-        """Return a local command line that runs ``command.argv`` on the server, for streaming its input or output."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,7 +267,7 @@ class Follower(Protocol):
         """Remove all traces of following from the cluster, without contacting the old server.
 
         ``keep_data`` is true after a cutover, when the application is already writing. Otherwise the database is
-        emptied, provided that `follow` has begun to fill it.
+        emptied, provided that `follow` has begun to fill it. Afterwards `follow` changes nothing, on any host.
         """
 
 
@@ -269,8 +278,10 @@ class Following:
     - ``follower``: its `Follower` class, as ``MODULE:CLASS``. The module is in the engine's ``service`` folder.
     - ``settings``: the facts about the database layer that the class needs, such as paths. They must not be secret.
     - ``follows_clusters``: whether the old server may be the leader's host in another Holdfast cluster.
+    - ``source_user``: the only account as which the database hosts may run commands on the old server.
     """
 
     follower: str
     settings: tuple[tuple[str, str], ...] = ()
     follows_clusters: bool = False
+    source_user: str = "root"

@@ -15,7 +15,6 @@ from typing import TypeVar
 
 from holdfast.host import records
 from holdfast.host.errors import HostError
-from holdfast.host.shells import as_user
 from holdfast.model.cutover import Record
 from holdfast.model.errors import UsageError
 from holdfast.model.live_import import Command, LiveImport, SourceChange
@@ -59,16 +58,14 @@ class WireShell:
 
     def run(self, command: Command) -> str:
         """Return the command's standard output. Raises HostError, WireError."""
-        call = self._wire.run(("env", "--chdir=/", *as_user(command)), command.stdin.encode(), command.timeout_s)
+        as_user = () if command.user == "root" else ("runuser", "-u", command.user, "--")
+        argv = ("env", "--chdir=/", *as_user, *command.argv)
+        call = self._wire.run(argv, command.stdin.encode(), command.timeout_s)
         output = asyncio.run_coroutine_threadsafe(call, self._loop).result()
         if output.exit_code:
             last_lines = " / ".join((output.stderr or output.stdout).strip().splitlines()[-6:])
             raise HostError(f"{command.argv[0]}: exit code {output.exit_code}: {last_lines}")
         return output.stdout
-
-    def wrap(self, command: Command) -> tuple[str, ...]:
-        """Raise HostError, because only the cluster's hosts stream data."""
-        raise HostError(f"{command.argv[0]} cannot be streamed from the operator's computer")
 
 
 class OldServer:
@@ -98,20 +95,18 @@ class OldServer:
         is_missing = (await self.wire.run(("test", "-e", launcher_path))).exit_code == 1
         return None if is_missing else await self.call(Record, "watch")
 
-    async def install(self, public_key: str) -> None:
-        """Install the program and its guard, and authorize an SSH key for the cluster. Raises RunError, WireError."""
+    async def install(self) -> None:
+        """Install or update the program and its guard. Raises RunError, WireError."""
         live_import = self._live_import
         argv = ("python3", "-I", "-c", _UNPACK_SCRIPT, live_import.old_folder)
         if (output := await self.wire.run(argv, json.dumps(list_program_files()).encode())).exit_code:
             last_line = output.stderr.strip().rpartition("\n")[2]
             raise RunError(f"old server {live_import.address}: {last_line}")
-        tunnel = f',port-forwarding,permitopen="{live_import.database_endpoint}"' if live_import.database else ""
-        key = f"restrict{tunnel} {public_key} holdfast-cutover-{live_import.token}"
         sources = tuple(live_import.folders.values())
         check = Command(tuple(live_import.check_copy)) if live_import.check_copy else None
         folders = live_import.mounted_folders or sources
         site = {"database": live_import.database, "folders": folders, "sources": sources, "check": check}
-        await self.call(type(None), "install", user=live_import.ssh_user, key=key, site=site)
+        await self.call(type(None), "install", user=live_import.ssh_user, site=site)
 
     async def make_change(self, change: SourceChange) -> None:
         """Make a change on the old server, and store there the commands that undo it. Raises RunError, WireError."""

@@ -53,7 +53,6 @@ class ServerFacts:
     python_version: tuple[int, int]
     has_systemd: bool
     is_cluster_host: bool
-    has_rsync: bool
     closed_sites: dict[str, tuple[str, ...]]
     sshd: dict[str, str]
     folders: dict[str, FolderFacts]
@@ -64,11 +63,15 @@ async def survey_server(wire: Wire, live_import: LiveImport) -> ServerFacts:
     argv = ("python3", "-I", "-c", program_source("holdfast.moving", "survey"), json.dumps(live_import.folders))
     output = await wire.run(argv, timeout_s=SURVEY_TIMEOUT_S)
     try:
-        return records.parse(ServerFacts, output.stdout)
+        facts = records.parse(ServerFacts, output.stdout)
     except records.MalformedError:
         reason = output.stderr.strip().rpartition("\n")[2]
         hint = "it needs python3, and root or sudo without a password; on shared hosting, import a dump instead"
         raise RunError(f"old server {live_import.address} cannot be examined: {reason}\n{hint}") from None
+    # Each name selects one of the application's folders, whose files the import will replace.
+    if facts.folders.keys() != live_import.folders.keys():
+        raise RunError(f"old server {live_import.address} reports other folders than were asked for: do not trust it")
+    return facts
 
 
 def find_refusals(facts: ServerFacts, live_import: LiveImport) -> Iterator[Trap]:
@@ -77,8 +80,6 @@ def find_refusals(facts: ServerFacts, live_import: LiveImport) -> Iterator[Trap]
         yield Trap("the old server lacks Python 3.8 or systemd", "import a dump instead")
     if facts.is_cluster_host and not live_import.cluster_file:
         yield Trap("the old server is one host of a Holdfast cluster", "pass that cluster's file to --from")
-    if live_import.folders and not facts.has_rsync:
-        yield Trap("the old server has no rsync", "install it there: apt-get install rsync")
     forbids_tunnels = facts.sshd.get("allowtcpforwarding") in ("no", "remote")
     if live_import.database and (forbids_tunnels or facts.sshd.get("disableforwarding") == "yes"):
         yield Trap("its sshd forbids port forwarding", "set `AllowTcpForwarding local` there, and reload sshd")

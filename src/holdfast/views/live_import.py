@@ -5,7 +5,7 @@ The output has two parts: the result of checking the old server, and the operato
 
 from collections.abc import Iterable, Iterator
 
-from holdfast.model.live_import import Examination, LiveImport, Trap
+from holdfast.model.live_import import KEY_DAYS, Examination, LiveImport, Trap
 from holdfast.model.progress import format_decimal_size
 from holdfast.model.spec import Spec
 from holdfast.moving.old_server_check import ServerFacts
@@ -26,7 +26,9 @@ def check_lines(
         yield f"the secrets of {live_import.application} are replaced with those in the old cluster"
     yield f"visitors of the cluster are forwarded to {live_import.site_url} until the cutover"
     yield "\nChanges on the old server, which holdfast app import --abort undoes:"
-    yield f"  + a key in the authorized_keys of {live_import.ssh_user}, which gives the cluster's hosts root access"
+    yield f"  + a key for each host in the authorized_keys of {live_import.ssh_user}, valid for {KEY_DAYS} days"
+    if database:
+        yield "    (the database's hosts can run commands as the old database's administrator)"
     yield f"  + a program in {live_import.old_folder}, and a systemd unit that reopens the site if a cutover fails"
     database_changes = database.changes if database else ()
     for change in database_changes:

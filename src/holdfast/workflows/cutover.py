@@ -17,7 +17,7 @@ from holdfast.components.importer.readings import COPYING, FAILING
 from holdfast.model import cutover
 from holdfast.model.cutover import DATABASE_JOB, Record
 from holdfast.model.errors import UsageError
-from holdfast.model.live_import import LiveImport, opened_file
+from holdfast.model.live_import import LiveImport, armed_file, opened_file
 from holdfast.model.member import Member
 from holdfast.model.probes import State
 from holdfast.model.spec import Layer
@@ -52,6 +52,8 @@ STALL_S = 120.0
 # This script starts the importer's unit ($0), which an earlier run may have stopped. It then waits until the importer
 # reports in its run folder ($1) that the host is open to visitors.
 _AWAIT_OPEN_SCRIPT = 'systemctl start "$0" && until [ -e "$1/open" ]; do sleep 0.2; done'
+# Creates the file that is its last argument, or renews its time. The file survives a power cut.
+_CREATE_MARKER = ("sh", "-c", 'umask 022 && mkdir -p "${0%/*}" && touch "$0" && sync "$0" "${0%/*}"')
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +106,7 @@ def cut_over(file: Path, app: str, deadline_s: float, without: Sequence[str], ye
             back_up_database(cluster, find_database(cluster.design, layer).layer)
         if running_import.live_import.folders:
             back_up_files(cluster, layer)
+    _explain_lost_server(running_import)
     reopen_command = " ".join((*running_import.live_import.old_program, "reopen"))
     say(f"done: {layer} was imported. The old site stays closed; to go back, run on {address}: {reopen_command}")
 
@@ -121,10 +124,16 @@ def abort_import(file: Path, app: str, without: Sequence[str], yes: bool) -> Non
             asyncio.run(_request_abort(running_import))
         asyncio.run(_clean_up(running_import, is_committed=False))
     _remove_importer(running_import)
+    _explain_lost_server(running_import)
     if running_import.is_old_server_lost:
-        say(f"if {address} returns, run there: {' '.join(running_import.live_import.old_program)} remove")
         say("to use the copied data, remove `closed_until_import`; the latest writes or whole tables may be missing")
     say(f"done: {layer} no longer copies from {address}, and stays closed to visitors")
+
+
+def _explain_lost_server(running_import: RunningImport) -> None:
+    if running_import.is_old_server_lost:
+        address, program = running_import.live_import.address, " ".join(running_import.live_import.old_program)
+        say(f"if {address} returns, revoke the cluster's keys by running there: {program} remove")
 
 
 def _open_import(file: Path, app: str, without: Sequence[str], yes: bool) -> RunningImport | None:
@@ -167,25 +176,48 @@ async def _commit(running_import: RunningImport, deadline_s: float) -> Record:
             record = await _await_verification(running_import, old_server, record)
         record = await _await_end_of_pause(old_server, record)
     if record.state != cutover.COMMITTED:
+        await _run_on_importers(running_import, ("rm", "-f", armed_file(running_import.live_import)))
         hint = "the old site is in service, and copying continues. Run the same command to try again"
         raise RunError(f"the cutover was cancelled: {clean(record.failure)}\n{hint}")
+    await _require_armed(running_import)
     return record
+
+
+async def _require_armed(running_import: RunningImport) -> None:
+    """Raise RunError unless the operator has allowed the commit that the old server reports."""
+    live_import = running_import.live_import
+    async with running_import.cluster.require_fleet() as fleet:
+        for marker in (armed_file(live_import), opened_file(live_import)):
+            if await _find_hosts_with_file(fleet, list(fleet.wires), marker):
+                return
+    raise RunError(
+        "the old server reports a cutover that no reachable host was told to expect, so it may have been hacked. "
+        f"To end the import, run holdfast app import --abort --without {live_import.address}"
+    )
+
+
+async def _run_on_importers(running_import: RunningImport, argv: Sequence[str]) -> None:
+    """Run a command on each reachable host that has the importer. Raises RunError, WireError."""
+    async with running_import.cluster.require_fleet() as fleet:
+        hosts = [member.host for member in running_import.members if member.host in fleet.wires]
+        await _run_on_hosts(fleet, hosts, argv)
 
 
 async def _await_verification(running_import: RunningImport, old_server: OldServer, record: Record) -> Record:
     """Wait until every job has verified its copy, and then begin the pause. Return the updated record."""
     say("waiting until the copies are complete, and comparing their checksums")
-    app_healthy = asyncio.Event()
-    observer = asyncio.create_task(_observe_cluster(running_import, app_healthy))
+    is_ready = asyncio.Event()
+    observer = asyncio.create_task(_observe_cluster(running_import, is_ready))
     try:
         while record.state == cutover.VERIFYING:
             if observer.done():
                 # The observer ends only by failing. This call raises its error.
                 observer.result()
-            may_pause = not record.missing_jobs and app_healthy.is_set()
+            may_pause = not record.missing_jobs and is_ready.is_set()
             if may_pause:
                 # The observer's health checks would use processor time, and so lengthen the pause.
                 observer.cancel()
+                await _run_on_importers(running_import, (*_CREATE_MARKER, armed_file(running_import.live_import)))
                 say("the checksums are equal; pausing the site")
             else:
                 await old_server.call(Record, "watch", known=record, timeout_s=PROGRESS_INTERVAL_S)
@@ -197,8 +229,8 @@ async def _await_verification(running_import: RunningImport, old_server: OldServ
     return record
 
 
-async def _observe_cluster(running_import: RunningImport, app_healthy: asyncio.Event) -> None:
-    """Show what the jobs report, and keep ``app_healthy`` set while the new application is healthy on some host.
+async def _observe_cluster(running_import: RunningImport, is_ready: asyncio.Event) -> None:
+    """Show what the jobs report, and keep ``is_ready`` set while all have copied and the application is healthy.
 
     This runs until it is cancelled. Raises RunError if a job has stalled, or the application stays unhealthy.
     """
@@ -213,11 +245,14 @@ async def _observe_cluster(running_import: RunningImport, app_healthy: asyncio.E
                 # An importer's facts map each of its jobs to that job's state.
                 job_states = [fact for reading in importer_readings for fact in reading.facts.items()]
                 working_names = {job for job, job_state in job_states if job_state != FAILING}
-                app_healthy.clear()
-                if any(readings[member].state is State.OK for member in app_members):
-                    app_healthy.set()
+                is_app_healthy = any(readings[member].state is State.OK for member in app_members)
+                # The jobs' votes are not enough, because the old server reports them.
+                copied_jobs = {job for job, job_state in job_states if job_state not in (COPYING, FAILING)}
+                is_ready.clear()
+                if is_app_healthy and copied_jobs.issuperset(running_import.jobs):
+                    is_ready.set()
                 # The application may need the data to start, so it does not count as stalled while a job is copying.
-                if app_healthy.is_set() or any(job_state == COPYING for _, job_state in job_states):
+                if is_app_healthy or any(job_state == COPYING for _, job_state in job_states):
                     working_names.add(application)
                 for name in working_names & last_working_at_s.keys():
                     last_working_at_s[name] = time.monotonic()
@@ -249,6 +284,7 @@ async def _request_abort(running_import: RunningImport) -> None:
             f"{error}\nIf the old server is lost for good, add --without {running_import.live_import.address}"
         ) from error
     if record and record.state == cutover.COMMITTED:
+        await _require_armed(running_import)
         raise RunError("too late to abort, the cluster has taken over: finish with holdfast app import --cutover")
 
 
@@ -289,13 +325,12 @@ async def _clean_up(running_import: RunningImport, *, is_committed: bool) -> Non
 
 async def _await_opening(running_import: RunningImport, fleet: Fleet, hosts: list[str]) -> None:
     """Wait until all ``hosts`` have opened the application to visitors. Raises RunError."""
-    # A host creates this file when it learns of the commit. If the old server is lost, the remaining hosts can no
-    # longer learn of the commit there, so the file is created for them.
+    # A host creates this file when it learns of the commit. It cannot if the old server is lost, or if the host was
+    # not armed recently, so the file is created for it.
     marker = opened_file(running_import.live_import)
-    if running_import.is_old_server_lost:
-        if not await _find_hosts_with_file(fleet, hosts, marker):
-            raise RunError("no host saw the cutover commit, so the cluster's copy may be incomplete: use --abort")
-        await _run_on_hosts(fleet, hosts, ("install", "-D", "-m", "644", "/dev/null", marker))
+    if running_import.is_old_server_lost and not await _find_hosts_with_file(fleet, hosts, marker):
+        raise RunError("no host saw the cutover commit, so the cluster's copy may be incomplete: use --abort")
+    await _run_on_hosts(fleet, hosts, (*_CREATE_MARKER, marker))
     names = running_import.names
     await _run_on_hosts(
         fleet, hosts, ("timeout", f"{OPEN_TIMEOUT_S}", "sh", "-c", _AWAIT_OPEN_SCRIPT, names.unit, names.run_folder)

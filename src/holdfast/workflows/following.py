@@ -12,10 +12,8 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
-
 from holdfast.components.app.spec import AppOptions
-from holdfast.components.importer.names import KEY_TEXT, ImporterNames
+from holdfast.components.importer.names import ImporterNames
 from holdfast.design.design import make_design
 from holdfast.model import cutover
 from holdfast.model.cutover import Record
@@ -48,10 +46,11 @@ from holdfast.workflows.existing_data import (
     wait_for_transfers,
 )
 from holdfast.workflows.following_check import check_old_server, open_old_server, ssh_template
+from holdfast.workflows.following_keys import authorize_hosts
 from holdfast.workflows.old_cluster import copy_certificate, copy_secrets, make_cluster_import
 
 RESUME_HINT = "the old site is still online. Run the same command to continue, or holdfast app import --abort"
-_SITE_URL = re.compile(r"(https?)://([\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
+_SITE_URL = re.compile(r"(https?|https\+insecure)://([\w.-]+)(?::(\d{1,5}))?/?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +115,9 @@ def start_following(
             copy_secrets(cluster, live_import)
         with on_interrupt(RESUME_HINT):
             asyncio.run(_prepare_old_server(cluster, layer, check.database))
+    elif not plan:
+        # This renews the hosts' keys.
+        asyncio.run(_prepare_old_server(cluster, layer, None))
     if not plan:
         cluster = open_cluster(file)
         apply_plan(cluster, asyncio.run(cluster.plan()), yes=True, diffs=False, command=COMMAND)
@@ -133,7 +135,7 @@ def with_live_import(cluster: Cluster, layer: Layer, live_import: LiveImport | N
     if live_import:
         vault.forget_imports(layer.name)
     else:
-        for name in (names.key_secret, names.password_secret):
+        for name in (names.password_secret, *(names.key_secret(host.name) for host in spec.hosts)):
             vault.set_operator_secret(name, "")
     imports_by_layer = {**spec.live_imports, layer.name: live_import}
     live_imports = {name: entry for name, entry in imports_by_layer.items() if entry is not None}
@@ -172,11 +174,10 @@ def _find_or_make_import(cluster: Cluster, layer: Layer, options: OldSiteOptions
             raise UsageError(f"{layer.name} already follows {running.address}: run holdfast app import --abort")
         return running
     if not old_file:
-        return asyncio.run(_make_import(cluster, layer, options))
+        return with_site(asyncio.run(_make_import(cluster, layer, options)), options.site, cluster.design.spec)
     if options.database or options.files or options.into:
         raise UsageError(f"{old_file} names the database and the folders: leave out --database, --files and --into")
-    live_import = make_cluster_import(cluster, layer, old_file)
-    return replace(live_import, site_url=_resolve_site(options.site, cluster.design.spec) or live_import.site_url)
+    return with_site(make_cluster_import(cluster, layer, old_file), options.site, cluster.design.spec)
 
 
 async def _make_import(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> LiveImport:
@@ -197,7 +198,7 @@ async def _make_import(cluster: Cluster, layer: Layer, options: OldSiteOptions) 
         application=layer.name,
         token=secrets.token_hex(4),
         address=address.address,
-        site_url=_resolve_site(options.site, spec),
+        site_url=f"https://{address.address}:443",
         ssh_name=address.destination,
         ssh_port=address.port,
         ssh_user=address.user,
@@ -229,15 +230,15 @@ def _map_folders(cluster: Cluster, layer: Layer, options: OldSiteOptions) -> dic
     return folders
 
 
-def _resolve_site(url: str, spec: Spec) -> str:
-    """Return the old site's URL with an explicit port, and an IP address in place of the host name.
+def with_site(live_import: LiveImport, url: str, spec: Spec) -> LiveImport:
+    """Return the import with the old site at ``url``, if that is given. Raises UsageError.
 
-    The name cannot be used, because DNS will later point it to the cluster.
+    The host name is replaced by its IP address, because DNS will later point the name to the cluster.
     """
     if not url:
-        return ""
+        return live_import
     if not (match := _SITE_URL.fullmatch(url)):
-        raise UsageError(f"--site {url}: expected http://HOST[:PORT] or https://HOST[:PORT]")
+        raise UsageError(f"--site {url}: expected https://, https+insecure:// or http://, and HOST[:PORT]")
     scheme, name, port = match.groups()
     try:
         address = socket.gethostbyname(name)
@@ -245,8 +246,8 @@ def _resolve_site(url: str, spec: Spec) -> str:
         raise UsageError(f"--site {url}: {error}") from error
     if _is_cluster_address(spec, address):
         raise UsageError(f"--site {url} leads to this cluster: give the old site's IP address")
-    default_port = 443 if scheme == "https" else 80
-    return f"{scheme}://{address}:{port or default_port}"
+    site_url = f"http://{address}:{port or 80}" if scheme == "http" else f"https://{address}:{port or 443}"
+    return replace(live_import, site_url=site_url, verifies_site=scheme == "https")
 
 
 async def _read_record(cluster: Cluster, live_import: LiveImport) -> Record | None:
@@ -266,8 +267,6 @@ async def _find_data(cluster: Cluster, live_import: LiveImport) -> ExistingData:
 async def _prepare_old_server(cluster: Cluster, layer: Layer, examination: Examination | None) -> None:
     live_import = cluster.design.spec.live_imports[layer.name]
     secret_values = cluster.vault.values_for(cluster.design, authority.now())
-    key_text = KEY_TEXT.format(secret_values[ImporterNames(layer).key_secret])
-    public_key = load_pem_private_key(key_text.encode(), password=None).public_key()
     async with (
         cluster.hold_lock(COMMAND) as fleet,
         open_old_server(cluster, live_import) as old_server,
@@ -275,7 +274,8 @@ async def _prepare_old_server(cluster: Cluster, layer: Layer, examination: Exami
         await state.check_up_to_date(fleet, cluster.vault.path.parent)
         # Record the import first, so that --abort can undo all of the changes below.
         await cluster.save_state(cluster.make_context(fleet), COMMAND)
-        await old_server.install(public_key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode())
+        await old_server.install()
+        await authorize_hosts(cluster.design, live_import, secret_values, fleet, old_server)
         database_changes = examination.changes if examination else ()
         for change in database_changes:
             say(f"{live_import.address}: {change.description}")

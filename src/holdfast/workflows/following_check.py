@@ -39,6 +39,11 @@ from holdfast.workflows.clusters import (
     find_leader_hosts,
 )
 
+UNSAFE_SITE_REMEDY = (
+    "give the old site one. Or accept that others on the network can read the visitors' passwords, "
+    "with --site https+insecure://{address} or --site http://{address}"
+)
+
 
 def ssh_template(cluster: Cluster) -> Address:
     """Return the address of the cluster's first host, whose SSH settings are reused for the old server."""
@@ -94,12 +99,12 @@ async def check_old_server(cluster: Cluster, draft: Cluster, layer: Layer, is_da
             warnings += examination.warnings
         refusals += find_refusals(server, live_import)
         live_import = replace(live_import, folders={name: folder.path for name, folder in server.folders.items()})
-        if not live_import.site_url:
-            live_import = replace(live_import, site_url=await _find_site_url(cluster, fleet, live_import))
-        if live_import.site_url.startswith("https:") and not await _has_certificates(draft, fleet, live_import):
-            live_import = replace(live_import, verifies_site=False)
-            problem = "the old site's certificate cannot be verified; the edge will forward visitors there anyway"
-            warnings.append(Trap(problem, "give the old site a public certificate for all `domains`"))
+        if not live_import.site_url.startswith("https:") or not live_import.verifies_site:
+            problem = "anybody on the way to the old site can read or change the visitors' passwords and cookies"
+            warnings.append(Trap(problem, "unless that network is private, use HTTPS with a public certificate"))
+        elif not await _has_certificates(draft, fleet, live_import):
+            problem = f"{live_import.site_url} does not answer with a public certificate for all `domains`"
+            refusals.append(Trap(problem, UNSAFE_SITE_REMEDY.format(address=live_import.address)))
         refusals += await _check_cluster(draft, fleet, live_import, server)
     for folder in AppOptions.of(layer).kept_folders:
         if folder not in live_import.folders:
@@ -135,14 +140,6 @@ async def _examine_database(
     # `require_free_space` expects the size of a dump, which has no indexes. Estimate it as half the database's size.
     await require_free_space(fleet, database, examination.size_bytes // 2)
     return examination
-
-
-async def _find_site_url(cluster: Cluster, fleet: Fleet, live_import: LiveImport) -> str:
-    """Return the old server's HTTPS URL, or its HTTP URL if an edge host cannot reach the HTTPS port."""
-    edges, address = cluster.design.spec.hosts_of("edge"), live_import.address
-    if await find_cut_off_hosts(fleet, edges, address, 443):
-        return f"http://{address}:80"
-    return f"https://{address}:443"
 
 
 async def _has_certificates(cluster: Cluster, fleet: Fleet, live_import: LiveImport) -> bool:

@@ -80,7 +80,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
         say(f"this is a rehearsal, so WordPress's cron is disabled: see `schedule` in {file}")
 
 
-def follow_site(file: Path, folder: Path, source: str, options: MoveOptions, yes: bool) -> None:
+def follow_site(file: Path, folder: Path, source: str, site_url: str, options: MoveOptions, yes: bool) -> None:
     """Set up the cluster of ``file`` for a WordPress site that stays online, and begin a live import.
 
     ``source`` is ``[USER@]HOST[:PORT]:/PATH``, and ``folder`` is a local copy of that path. The copy may omit the
@@ -109,7 +109,7 @@ def follow_site(file: Path, folder: Path, source: str, options: MoveOptions, yes
     # Cache folders are not imported, because the site rebuilds their contents.
     folders = (name for name in _app_options(design)["files"] if not name.endswith("cache"))
     paths = [f"{name}={old_path}/{name}" for name in folders]
-    old_site = OldSiteOptions(destination, site.constants["DB_NAME"], paths)
+    old_site = OldSiteOptions(destination, site.constants["DB_NAME"], paths, site=site_url)
     start_following(file, LAYER, old_site, replace_data=True, plan=False, yes=yes)
 
 

@@ -51,7 +51,8 @@ class Move:
     @property
     def start_words(self) -> tuple[str, ...]:
         """The first command. It needs --replace because the application has made its tables in the cluster."""
-        return ("app", "import", "--from", self.old.address, "--files", self.site.uploads, "--replace", "-y")
+        source = ("--from", self.old.address, "--site", f"http://{self.old.address}")
+        return ("app", "import", *source, "--files", self.site.uploads, "--replace", "-y")
 
     def start(self) -> None:
         self.cluster.holdfast(*self.start_words, timeout_s=600)

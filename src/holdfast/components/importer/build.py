@@ -37,10 +37,10 @@ def place(spec: Spec, application: Layer) -> tuple[str, ...]:
     """Return the hosts of the application, of its database and of the edge, while the application is imported."""
     if application.name not in spec.live_imports:
         return ()
-    return tuple({*application.hosts, *_database_hosts(spec, application), *spec.hosts_of("edge")})
+    return tuple({*application.hosts, *find_database_hosts(spec, application), *spec.hosts_of("edge")})
 
 
-def _database_hosts(spec: Spec, application: Layer) -> tuple[str, ...]:
+def find_database_hosts(spec: Spec, application: Layer) -> tuple[str, ...]:
     """Return the hosts of the application's database; none if the import includes no database."""
     if not spec.live_imports[application.name].database:
         return ()
@@ -69,7 +69,7 @@ def declare(spec: Spec, application: Layer, host: Host) -> Declaration:
     if host.name in application.hosts:
         layers = sorted(set(options.shared_files(spec).values()))
         needs += (Need("shared-folder", name, scope="here", connects=False) for name in layers)
-    has_tunnel = host.name in _database_hosts(spec, application)
+    has_tunnel = host.name in find_database_hosts(spec, application)
     return Declaration(needs=tuple(needs), ports=(ImporterNames(application).tunnel_port,) if has_tunnel else ())
 
 
@@ -78,15 +78,16 @@ def build(context: Context) -> tuple[Part, ...]:
     names, live_import = ImporterNames(context.layer), context.spec.live_imports[context.layer.name]
     folder, settings = names.config_folder, build_settings(context)
     values = {"names": names, "live_import": live_import}
-    key = KEY_TEXT.format(value_mark(names.key_secret))
+    key_secret = names.key_secret(context.host.name)
+    key = KEY_TEXT.format(value_mark(key_secret))
     config_files = {
         "settings.json": json.dumps(settings, indent=1) + "\n",
         "ssh_config": render(__package__, "ssh_config.j2", **values),
         "known_hosts": f"old {live_import.host_key}\n",
     }
     parts: tuple[Part, ...] = (
-        *map(Package, ("openssh-client", "rsync")),
-        Secret(names.key_secret, KEY_LENGTH, no_rotation_reason=NO_ROTATION_REASON),
+        Package("openssh-client"),
+        Secret(key_secret, KEY_LENGTH, no_rotation_reason=NO_ROTATION_REASON),
         Directory(folder, mode=0o700),
         File.private(f"{folder}/key", key, "root", names.unit, Effect.RESTART),
         *(
@@ -116,8 +117,6 @@ def build_settings(context: Context) -> dict[str, object]:
         "run_folder": names.run_folder,
         "hooks_folder": hooks_folder(context.layer.name),
         "opened_file": opened_file(live_import),
-        "old_program": live_import.old_program,
-        "sudo": () if live_import.ssh_user == "root" else ("sudo", "-n"),
         "database": _database_settings(context, live_import),
         "folders": [_folder_settings(context, folder, source) for folder, source in sorted(folders.items())],
     }
@@ -161,6 +160,7 @@ def _folder_settings(context: Context, folder: str, source: str) -> dict[str, ob
         terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
         mount_point, _, name = target.rpartition("/")
         settings |= {"lock_file": f"{mount_point}/.import-{name}.lock", "bulk_load": terms.bulk_load}
+        settings["ended_file"] = f"{mount_point}/.import-{spec.live_imports[application.name].token}.ended"
         if terms.local_copy:
             settings |= {"local_copy": f"{terms.local_copy}/{name}", "check_copy": terms.check_copy_argv}
     return settings

@@ -49,10 +49,9 @@ class ImporterNames:
         """The folder in which the daemon reports on its jobs."""
         return f"/run/holdfast-{self.member}"
 
-    @property
-    def key_secret(self) -> str:
-        """The name of the secret that is inserted into `KEY_TEXT`."""
-        return f"{self.member}/key"
+    def key_secret(self, host: str) -> str:
+        """Return the name of the secret that is inserted into `KEY_TEXT` to make a host's key."""
+        return f"{self.member}/key/{host}"
 
     @property
     def password_secret(self) -> str:

@@ -55,6 +55,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
             f"{__package__}.service.following:PostgresFollower",
             (("bin_dir", names.bin_dir), ("port", str(names.port)), ("collation", options.collation or "")),
             follows_clusters=True,
+            source_user="postgres",
         ),
         max_sessions=max_connections(options),
         rotation_user=stand_in_role,

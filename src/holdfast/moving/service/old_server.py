@@ -3,11 +3,12 @@
 The state of the import is the *record*. The import ends with a *cutover*, which *fences* the old site (closes it to
 writes) and is then committed; see `model/cutover.py`.
 
-Usage: run guard|serve|remove|reopen
+Usage: run guard|serve [HOST]|remove|reopen
 
 - ``guard``: closes and reopens the site as the record requires; see `old_site.py`.
 - ``serve``: answers requests of the cluster's hosts and of the operator. Each is a line of JSON that names a method
-  of `Session` and its arguments, and gets a line with the ``result`` or an ``error``.
+  of `Session` and its arguments, and gets a line with the ``result`` or an ``error``. A host's key forces
+  the argument HOST, which limits the requests; see `access.py`.
 - ``remove``: aborts the import unless it is committed, and undoes all changes. After a commit the site stays closed.
 - ``reopen``: opens the old site again after a commit, for a return to the old server.
 
@@ -16,6 +17,7 @@ The old server may have Python 3.8, so this module uses nothing newer.
 
 from __future__ import annotations
 
+import base64
 import json
 import pwd
 import sys
@@ -24,9 +26,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from holdfast.host.listing import Entry, compute_digests, list_folder
+from holdfast.host.listing import Entry, compute_digests, list_folder, open_file
 from holdfast.model import cutover
 from holdfast.model.cutover import Record
+from holdfast.moving.service.access import Grant, format_key_line, is_permitted
 from holdfast.moving.service.old_site import (
     OldSite,
     OldSiteError,
@@ -40,7 +43,7 @@ from holdfast.moving.service.old_site import (
 # A file can change twice within one tick of the file system's clock, and then looks unchanged. A file that changed
 # less than this long before a listing is therefore reported again by the next listing.
 CLOCK_TICK_NS = 50_000_000
-ABORT_TIMEOUT_S = 120.0
+ABORT_TIMEOUT_S, ECHO_KEY_S = 120.0, 600.0
 UNIT_TEXT = """[Unit]
 Description=Holdfast: reopens this site if a cutover does not finish
 # The upload folders may be mounted.
@@ -65,19 +68,33 @@ class Session:
         self._listing: dict[str, Entry] = {}
         self._listed_at_ns = 0
 
-    def install(self, user: str, key: str, site: dict[str, Any]) -> None:
-        """Store the description of the ``site``, authorize the SSH ``key`` for ``user``, and start the guard."""
+    def install(self, user: str, site: dict[str, Any]) -> None:
+        """Store the description of the ``site``, and start the guard. The cluster's hosts log in as ``user``."""
         account = pwd.getpwnam(user)
         keys_file = f"{account.pw_dir}/.ssh/authorized_keys"
-        setup = {**site, "key": key, "keys_file": keys_file, "uid": account.pw_uid}
-        self._site.store("setup", setup)
-        self._site.authorize_key()
+        self._site.store("setup", {**site, "keys_file": keys_file, "uid": account.pw_uid})
         unit = _unit_file(self._site)
         write_file(unit, UNIT_TEXT.format(python=sys.executable, folder=self._site.folder).encode())
         unit.chmod(0o644)
         _run("systemctl", "daemon-reload")
-        _run("systemctl", "enable", "--now", unit.name)
+        _run("systemctl", "enable", unit.name)
+        _run("systemctl", "restart", unit.name)
         _run("sync", "--file-system", str(unit), str(self._site.folder))
+
+    def authorize_echo(self, public_key: str) -> None:
+        """Briefly authorize a key that can only print the address from which it is used."""
+        entry = format_key_line(public_key, "printenv SSH_CLIENT", time.time() + ECHO_KEY_S)
+        self._site.set_keys([entry], keep_earlier=True)
+
+    def authorize(self, grants: dict[str, Any], valid_s: float) -> None:
+        """Give each host its `Grant` for a time, and revoke all other keys of this import."""
+        expires_at_s, entries = time.time() + valid_s, []
+        sudo = "sudo -n " if self._site.load("setup")["uid"] else ""
+        for host, fields in grants.items():
+            grant, command = Grant(**fields), f"{sudo}python3 -BI {self._site.folder}/run serve {host}"
+            entries.append(format_key_line(grant.public_key, command, expires_at_s, grant.address, grant.tunnel))
+        self._site.store("access", {"grants": grants, "expires_at_s": expires_at_s})
+        self._site.set_keys(entries)
 
     def change(self, description: str, apply: list[Any], undo: list[Any]) -> None:
         """Run the ``apply`` commands of a `SourceChange`, and store its ``undo`` commands."""
@@ -139,7 +156,8 @@ class Session:
         """Abort the import unless it is committed, and undo all changes. After a commit, the site stays closed."""
         record, unit = self.abort(), _unit_file(self._site)
         if self._site.load("setup"):
-            self._site.revoke_key()
+            self._site.store("access", None)
+            self._site.set_keys([])
         self._site.undo_changes()
         if unit.exists():
             _run("systemctl", "disable", "--now", unit.name)
@@ -183,6 +201,19 @@ class Session:
         """Return the digests of the named files in a folder; see `compute_digests`."""
         return compute_digests(folder, names)
 
+    def read(self, folder: str, pieces: list[dict[str, Any]]) -> list[str | None]:
+        """Return byte ranges of a folder's files in Base64, and None for each range whose file is missing."""
+        return [_read_piece(folder, **piece) for piece in pieces]
+
+
+def _read_piece(folder: str, name: str, offset: int, size_bytes: int) -> str | None:
+    try:
+        with open_file(folder, name) as file:
+            file.seek(offset)
+            return base64.b64encode(file.read(size_bytes)).decode()
+    except FileNotFoundError:
+        return None
+
 
 def _unit_file(site: OldSite) -> Path:
     return Path(f"/etc/systemd/system/holdfast-cutover-{site.folder.name}.service")
@@ -192,12 +223,26 @@ def _run(*argv: str) -> None:
     run_command({"argv": argv, "stdin": "", "user": "root", "timeout_s": 120.0})
 
 
-def serve(session: Session) -> None:
-    """Answer requests until the end of the input."""
+def _require_permission(site: OldSite, host: str, method: str, arguments: dict[str, Any]) -> None:
+    # sshd checks a key only at the login, so its end is checked here for each request.
+    access = site.load("access")
+    if not access or host not in access["grants"] or time.time() > access["expires_at_s"]:
+        # The connection ends, and sshd will refuse the next one.
+        sys.exit("Permission denied: this key has expired")
+    if not is_permitted(Grant(**access["grants"][host]), method, arguments):
+        raise OldSiteError(f"{host} is not permitted to make this request: {method}")
+
+
+def serve(site: OldSite, host: str | None = None) -> None:
+    """Answer the requests of a host, or else of the operator, until the end of the input."""
+    session = Session(site)
     for line in sys.stdin:
-        request = json.loads(line)
+        arguments = json.loads(line)
+        method = arguments.pop("method")
         try:
-            result = getattr(session, request.pop("method"))(**request)
+            if host is not None:
+                _require_permission(site, host, method, arguments)
+            result = getattr(session, method)(**arguments)
             response = {"result": asdict(result) if isinstance(result, Record) else result}
         except (OldSiteError, OSError) as error:
             response = {"error": str(error)}
@@ -209,8 +254,8 @@ def main(folder: Path, argv: list[str]) -> None:
     site = OldSite(folder)
     if argv == ["guard"]:
         guard(site)
-    elif argv == ["serve"]:
-        serve(Session(site))
+    elif argv[:1] == ["serve"]:
+        serve(site, *argv[1:])
     elif argv == ["remove"]:
         print(f"the import is {Session(site).remove().state}")
     elif argv == ["reopen"]:

@@ -14,6 +14,7 @@ import fcntl
 import json
 import os
 import pwd
+import re
 import shutil
 import signal
 import stat
@@ -46,7 +47,8 @@ class OldSite:
       - ``database`` and ``folders``: the database and the upload folders to close.
       - ``sources``: the folders from which uploads are read; local copies if ``folders`` are on a shared file system.
       - ``check``: a command that fails while those local copies are out of date.
-      - ``key``, ``keys_file`` and ``uid``: the cluster's SSH key, the authorized_keys file, and that file's owner.
+      - ``keys_file`` and ``uid``: the login user's authorized_keys file, and that file's owner.
+    - ``access.json``: the `Grant` of each host in ``grants``, and the Unix time ``expires_at_s`` at which they end.
     - ``undo.json``: pairs of a change's description and the commands that undo it.
     - ``fence.json``: the commands that ``close`` and ``reopen`` the database.
     - ``closed.json``: the owner and mode that each closed upload folder had.
@@ -154,27 +156,21 @@ class OldSite:
                 run_command(command)
             self.store("undo", changes)
 
-    def authorize_key(self) -> None:
-        """Add the cluster's key to the login user's authorized keys."""
-        setup = self.load("setup")
-        path, line = Path(setup["keys_file"]), setup["key"].encode() + b"\n"
-        if not path.parent.exists():
+    def set_keys(self, entries: list[str], *, keep_earlier: bool = False) -> None:
+        """Put entries into the login user's authorized keys, by default in place of this import's earlier ones."""
+        setup, comment = self.load("setup"), f" holdfast-cutover-{self.folder.name}\n".encode()
+        path = Path(setup["keys_file"])
+        if entries and not path.parent.exists():
             path.parent.mkdir(mode=0o700)
             os.chown(path.parent, setup["uid"], -1)
-        keys = path.read_bytes() if path.exists() else b""
-        if line not in keys:
-            # The line goes first, because the file may lack a final newline.
-            write_file(path, line + keys, setup["uid"])
-
-    def revoke_key(self) -> None:
-        """Undo `authorize_key`."""
-        setup = self.load("setup")
-        path, line = Path(setup["keys_file"]), setup["key"].encode() + b"\n"
-        keys = path.read_bytes() if path.exists() else b""
-        if keys == line:
+        old_lines = path.read_bytes().splitlines(keepends=True) if path.exists() else []
+        # The new lines go first, because the file may lack a final newline.
+        lines = [entry.encode() + comment for entry in entries]
+        lines += (line for line in old_lines if keep_earlier or not line.endswith(comment))
+        if lines:
+            write_file(path, b"".join(lines), setup["uid"])
+        elif old_lines:
             path.unlink()
-        elif line in keys:
-            write_file(path, keys.replace(line, b""))
 
     def delete(self) -> None:
         """Delete the folder, and its parent if no other import uses that."""
@@ -259,7 +255,7 @@ def _set_access(folder: str, owner: int, mode: int) -> None:
 
 
 def _wait_for_writers(folders: list[str]) -> None:
-    """Wait until no process can write to a file that it opened before its folder was closed."""
+    """Wait until no process can write through something that it opened before its folder was closed."""
     deadline_s = time.monotonic() + WRITERS_TIMEOUT_S
     while folders and (writer := _find_writer(tuple(f"{folder}/" for folder in folders))):
         if time.monotonic() > deadline_s:
@@ -278,15 +274,28 @@ def _run_until_success(command: dict[str, Any]) -> None:
 
 
 def _find_writer(prefixes: tuple[str, ...]) -> str:
-    """Describe a process that has a file under one of ``prefixes`` open for writing; "" if there is none."""
+    """Describe a process that can still write below one of the closed folders ``prefixes``; "" if there is none."""
     for process in Path("/proc").glob("[0-9]*"):
-        links: list[Path] = []
         with suppress(OSError):
-            links = list((process / "fd").iterdir())
-        for link in links:
-            with suppress(OSError):
-                path = os.readlink(link)  # noqa: PTH115 (Path.readlink needs Python 3.9)
-                # The link's own mode shows how the file was opened. A deleted file has no hard links, and is ignored.
-                if path.startswith(prefixes) and link.lstat().st_mode & stat.S_IWUSR and link.stat().st_nlink:
-                    return f"process {process.name} keeps {path} open for writing"
+            for link in _list_handles(process):
+                with suppress(OSError):
+                    path = os.readlink(link)  # noqa: PTH115 (Path.readlink needs Python 3.9)
+                    # A deleted file has no hard links, and is ignored.
+                    if not path.startswith(prefixes) or not link.stat().st_nlink:
+                        continue
+                    # A path that starts in a subfolder does not pass the closed folder. Root needs no such handle.
+                    if link.is_dir() and process.stat().st_uid != 0:
+                        return f"process {process.name} works in the folder {path}"
+                    # The link's own mode shows how the file was opened.
+                    if link.is_file() and link.lstat().st_mode & stat.S_IWUSR:
+                        return f"process {process.name} keeps {path} open for writing"
     return ""
+
+
+def _list_handles(process: Path) -> Iterator[Path]:
+    """Yield the links in /proc to a process's working directory, root, open files and shared mappings."""
+    yield from (process / "cwd", process / "root")
+    yield from (process / "fd").iterdir()
+    # Reading every link in map_files would lengthen the pause, since most are libraries.
+    for start, end in re.findall(rb"^0*(\w+)-0*(\w+) ...s ", (process / "maps").read_bytes(), re.MULTILINE):
+        yield process / "map_files" / f"{start.decode()}-{end.decode()}"

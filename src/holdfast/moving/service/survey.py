@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import stat
 import subprocess
 import sys
@@ -70,7 +69,6 @@ if __name__ == "__main__":
         "python_version": sys.version_info[:2],
         "has_systemd": Path("/run/systemd/system").is_dir(),
         "is_cluster_host": Path("/usr/local/sbin/holdfast-node").exists(),
-        "has_rsync": bool(shutil.which("rsync")),
         "closed_sites": find_closed_sites(),
         "sshd": read_sshd_settings(),
         "folders": {name: survey_folder(Path(path)) for name, path in json.loads(sys.argv[1]).items()},

@@ -37,16 +37,9 @@ class DatabaseJob:
 
     def run(self, command: Command) -> str:
         """See `Shell.run`."""
-        return self._require_link().run(command)
-
-    def wrap(self, command: Command) -> tuple[str, ...]:
-        """See `Shell.wrap`."""
-        return self._require_link().wrap(command)
-
-    def _require_link(self) -> Link:
         if not self._link:
             raise LinkError("there is no connection to the old server")
-        return self._link
+        return self._link.run(command)
 
     def follow(self) -> None:
         """Replicate until the cutover is committed, and then stop the follower. Raises HostError, OSError."""

@@ -1,7 +1,7 @@
 """Replicate one of the application's folders from the old server during a live import.
 
 Walking a shared folder is slow, so the target is listed only once. After that, the old server reports the changed
-paths, and rsync copies exactly those. Links and special files are not copied.
+paths, and exactly those are copied. Links and special files are not copied.
 
 The import's state is in the cutover record (`model/cutover.py`), which the old server keeps. In some states, each
 folder's job must vote: it reports that its work is done, or has failed.
@@ -9,14 +9,12 @@ folder's job must vote: it reports that its work is done, or has failed.
 
 import math
 import os
-import pwd
-import shlex
-import shutil
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands, files
@@ -28,17 +26,15 @@ from holdfast.host.waiting import FOREVER
 from holdfast.model import cutover
 from holdfast.model.cutover import Record
 from holdfast.model.live_import import Command, FollowState
-from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
+from .download import Listing, access_files_as, download, make_directory, require_space
 from .link import Link, LinkError, open_link
 from .settings import FolderSettings, ImporterSettings, Reports
 
-# Maps each path to its size in bytes (`DIRECTORY` for a directory) and its modification time in seconds.
-Listing = dict[str, tuple[int, int]]
 # If the source is empty although the target has at least this many entries, the source's disk is probably not
 # mounted. The target is then left as it is.
 EMPTY_SOURCE_GUARD_ENTRIES = 10
-# Writing a file to a shared folder takes several network round trips, so up to `STREAMS` rsync processes run at once.
+# Writing a file to a shared folder takes several network round trips, so up to `STREAMS` threads write at once.
 STREAMS, MIN_FILES_PER_STREAM, BATCH_FILES = 6, 2, 600
 # A bulk load fills a shared folder without going through its mount. It pays off only from this many files.
 BULK_LOAD_MIN_FILES = 200
@@ -46,9 +42,6 @@ BULK_LOAD_MIN_FILES = 200
 SPOOL_FOLDER, INCOMING_FOLDER = Path("/var/lib/holdfast-import"), ".import-new"
 # The minimum wait between two updates in normal operation, and the fixed wait during a cutover.
 MIN_UPDATE_INTERVAL_S, CUTOVER_UPDATE_INTERVAL_S = 2.0, 0.5
-STALL_TIMEOUT_S = 120
-# rsync's exit code if a file was deleted during the transfer. That is harmless: the next update sees the deletion.
-RSYNC_FILE_VANISHED = 24
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,10 +55,8 @@ class Changes:
 class FolderCopy:
     """The copy of one folder, for the duration of one connection."""
 
-    def __init__(
-        self, folder: FolderSettings, link: Link, sudo: tuple[str, ...], report: Callable[[FollowState], None]
-    ) -> None:
-        self._folder, self._link, self._sudo, self._report = folder, link, sudo, report
+    def __init__(self, folder: FolderSettings, link: Link, report: Callable[[FollowState], None]) -> None:
+        self._folder, self._link, self._report = folder, link, report
         self._copied_entries: Listing = {}
         # When the last successful update began (monotonic clock).
         self._current_at_s: float | None = None
@@ -113,7 +104,7 @@ class FolderCopy:
         differing = self._find_differing(names)
         self._copy({name: self._copied_entries[name] for name in differing})
         differing = self._find_differing(differing)
-        # A file that the old site has changed meanwhile is expected to differ, and rsync verifies its new copy.
+        # A file that the old site has changed meanwhile is expected to differ, and the update copies it again.
         if unexplained := sorted(set(differing) - set(self.update())):
             raise HostError(f"{len(unexplained)} files differ although they were copied again: {unexplained[0]!a}")
 
@@ -149,6 +140,7 @@ class FolderCopy:
 
     def _list_target(self) -> Listing:
         self._report_progress("looking for changes")
+        self._require_following()
         run_as_owner(self._folder, "/", ("mkdir", "-p", self._folder.target))
         run_as_owner(self._folder, self._folder.target, ("rm", "-rf", INCOMING_FOLDER))
         entries = list_folder(self._find_readable_copy())
@@ -156,6 +148,8 @@ class FolderCopy:
 
     def _require_following(self) -> None:
         """Raise HostError if the import has ended. Another host may have taken over this job and finished it."""
+        if _has_ended(self._folder):
+            raise HostError("the import has ended")
         if (state := self._link.watch().state) in (cutover.COMMITTED, cutover.ABORTED):
             raise HostError(f"the import is {state}")
 
@@ -167,41 +161,27 @@ class FolderCopy:
             )
 
     def _copy(self, entries: Listing) -> None:
-        _require_space(self._folder.target, _total_bytes(entries))
-        user, names = pwd.getpwnam(self._folder.user), sorted(entries)
-        # rsync starts as root to read the SSH key, but writes as the user: a symlink could redirect root's writes.
-        options = (f"--copy-as={user.pw_uid}:{user.pw_gid}", "--fsync")
-        # One process creates all directories first. If two created the same directory at once, one would fail.
-        if directories := [name for name in names if entries[name][0] == DIRECTORY]:
-            self._require_following()
-            self._run_rsync(directories, self._folder.target, options)
-        names = [name for name in names if entries[name][0] != DIRECTORY]
-        for start in range(0, len(names), BATCH_FILES):
-            self._report_progress(f"{start:,} of {len(names):,} new files")
-            self._require_following()
-            batch = names[start : start + BATCH_FILES]
-            chunk_size = max(MIN_FILES_PER_STREAM, math.ceil(len(batch) / STREAMS))
-            with ThreadPoolExecutor(STREAMS) as pool:
-                chunks = (batch[index : index + chunk_size] for index in range(0, len(batch), chunk_size))
-                list(pool.map(lambda chunk: self._run_rsync(chunk, self._folder.target, options), chunks))
         if entries:
+            self._download(entries, Path(self._folder.target), self._folder.user, is_durable=True)
             files.flush(Path(self._folder.target))
 
-    def _run_rsync(self, names: Collection[str], target: str, options: tuple[str, ...]) -> None:
-        # --inplace saves a rename for each file. It is safe, because a partly written file does not have the source's
-        # modification time yet, and so is copied again.
-        # Without --trust-sender, rsync rejects some names with wildcards and backslashes as unrequested. The check is
-        # useless here, since the names come from the sender. Paths that leave the target are rejected regardless.
-        argv = (
-            *("rsync", *options, "--files-from=-", "--from0", "--ignore-missing-args", "--ignore-times", "--times"),
-            "--trust-sender",
-            *("--whole-file", "--inplace", "--omit-dir-times", "--chmod=D755,F644", f"--timeout={STALL_TIMEOUT_S}"),
-            *(f"--rsh={shlex.join(self._link.ssh_argv)}", f"--rsync-path={shlex.join((*self._sudo, 'rsync'))}"),
-            *(f"old:{self._folder.source}/", f"{target}/"),
-        )
-        result = commands.run(argv, FOREVER, stdin_data=_format_file_list(names), stdout=commands.DEVNULL)
-        if result.exit_code not in (0, RSYNC_FILE_VANISHED):
-            raise HostError(result.failure)
+    def _download(self, entries: Listing, target: Path, user: str, *, is_durable: bool) -> None:
+        require_space(target, [size_bytes for size_bytes, _ in entries.values()])
+        download_chunk = partial(download, self._link, self._folder.source, target, is_durable=is_durable)
+        regular_files = sorted(item for item in entries.items() if item[1][0] != DIRECTORY)
+        with ThreadPoolExecutor(STREAMS, initializer=access_files_as, initargs=(user,)) as pool:
+            # Directories are created first, and each after its parent.
+            if directories := sorted(name for name, (size_bytes, _) in entries.items() if size_bytes == DIRECTORY):
+                self._require_following()
+                for name in directories:
+                    pool.submit(make_directory, target / name).result()
+            for start in range(0, len(regular_files), BATCH_FILES):
+                self._report_progress(f"{start:,} of {len(regular_files):,} new files")
+                self._require_following()
+                batch = regular_files[start : start + BATCH_FILES]
+                chunk_size = max(MIN_FILES_PER_STREAM, math.ceil(len(batch) / STREAMS))
+                chunks = (dict(batch[index : index + chunk_size]) for index in range(0, len(batch), chunk_size))
+                list(pool.map(download_chunk, chunks))
 
     def _bulk_load(self, entries: Listing) -> bool:
         """Fill an empty shared folder by a bulk load. Returns False if that is not possible. Raises HostError."""
@@ -211,9 +191,9 @@ class FolderCopy:
         with _open_spool(self._folder) as spool:
             try:
                 # Require twice the size: the spool and this host's copy of the shared folder may be on one disk.
-                _require_space(str(spool), 2 * _total_bytes(entries))
-                self._report_progress(f"fetching {len(entries):,} files and folders")
-                self._run_rsync(entries, str(spool), ())
+                require_space(spool, 2 * [size_bytes for size_bytes, _ in entries.values()])
+                # A bulk load needs a source that only root can change. The spool is new, so it has no links.
+                self._download(entries, spool, "root", is_durable=False)
                 self._report_progress(f"loading {len(entries):,} files and folders")
                 commands.output((*self._folder.bulk_load, spool, incoming), FOREVER)
             except HostError as error:
@@ -236,20 +216,16 @@ def _is_safe_path(name: str) -> bool:
 
 
 def _format_file_list(names: Collection[str]) -> bytes:
-    """Return the paths as a NUL-separated list for rsync or xargs."""
-    # Without "./", rsync would take a name that begins with "#" for a comment.
+    """Return the paths as a NUL-separated list for xargs."""
     return b"".join(os.fsencode(f"./{name}\0") for name in names)
 
 
-def _total_bytes(entries: Mapping[str, tuple[int, int]]) -> int:
-    return sum(max(size_bytes, 0) for size_bytes, _ in entries.values())
-
-
-def _require_space(folder: str, size_bytes: int) -> None:
-    usage = shutil.disk_usage(folder)
-    free_bytes = (usage.used + usage.free) * UPLOADS_REFUSED_PERCENT // 100 - usage.used
-    if size_bytes and size_bytes > free_bytes:
-        raise HostError(f"the new files need {size_bytes / 1e6:,.0f} MB, which would leave the disk nearly full")
+def _has_ended(folder: FolderSettings) -> bool:
+    """Return whether the shared folder says that the import has ended. Raises OSError if it cannot be asked."""
+    try:
+        return bool(folder.ended_file and Path(folder.ended_file).stat())
+    except FileNotFoundError:
+        return False
 
 
 @contextmanager
@@ -277,12 +253,12 @@ def follow_folder(settings: ImporterSettings, folder: FolderSettings, reports: R
     # The shared folder's own probe reports the missing mount.
     is_lockable = not folder.lock_file or Path(folder.lock_file).parent.is_mount()
     try:
-        if is_lockable and not settings.opened_file.exists():
+        if is_lockable and not settings.opened_file.exists() and not _has_ended(folder):
             with (
                 hold_lock(Path(folder.lock_file), 0) if folder.lock_file else nullcontext(),
                 open_link(settings) as link,
             ):
-                copy = FolderCopy(folder, link, settings.sudo, lambda state: reports.publish(folder.job, state))
+                copy = FolderCopy(folder, link, lambda state: reports.publish(folder.job, state))
                 while (record := link.watch()).state not in (cutover.COMMITTED, cutover.ABORTED):
                     step(copy, link, folder.job, record)
                     # Listing costs CPU time on the old server, so normally wait ten times as long as it took.
@@ -321,6 +297,11 @@ def step(copy: FolderCopy, link: Link, job: str, record: Record) -> None:
 
 def release_folder(folder: FolderSettings, *, keep_files: bool) -> None:
     """Remove the spool, the lock file and, unless ``keep_files``, the copied files. Raises HostError, OSError."""
+    if folder.ended_file:
+        if not Path(folder.ended_file).parent.is_mount():
+            raise HostError(f"{folder.target} is not mounted; holdfast status says why")
+        # A host that is absent now still has its importer, and may later meet an old server that was absent too.
+        files.replace(Path(folder.ended_file), "")
     files.discard(SPOOL_FOLDER / Path(folder.target).name)
     if not keep_files and Path(folder.target).exists():
         # Names that begin with ".released" are Holdfast's own records, and were not copied.

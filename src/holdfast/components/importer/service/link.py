@@ -6,7 +6,6 @@ That program keeps the cutover record (`model/cutover.py`), which holds the stat
 import json
 import os
 import select
-import shlex
 import threading
 import time
 from collections.abc import Iterator
@@ -17,11 +16,10 @@ from typing import Any, TypeVar
 
 from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError
-from holdfast.host.shells import as_user
 from holdfast.host.waiting import FOREVER
 from holdfast.model import cutover
 from holdfast.model.cutover import Record
-from holdfast.model.live_import import Command
+from holdfast.model.live_import import RENEWAL_HINT, Command
 
 from .settings import ImporterSettings
 
@@ -30,6 +28,8 @@ REQUEST_TIMEOUT_S = 30.0
 # The old server is untrusted, and must not be able to exhaust this host's memory.
 # The limit is enough for a listing of a million files.
 MAX_RESPONSE_BYTES = 2**27
+# How long the operator's permission to commit lasts. A host that restarts in the pause must still find it valid.
+ARMED_S = 600.0
 
 
 class LinkError(HostError):
@@ -45,10 +45,8 @@ class _Response:
 class Link:
     """One SSH session with the old server. It implements `Shell`, so it can also run commands there."""
 
-    def __init__(self, settings: ImporterSettings, process: "Popen[bytes]", ssh_argv: tuple[str, ...]) -> None:
+    def __init__(self, settings: ImporterSettings, process: "Popen[bytes]") -> None:
         self._settings, self._process, self._lock = settings, process, threading.Lock()
-        # An ssh command line that reuses this session's connection.
-        self.ssh_argv = ssh_argv
 
     def call(self, result_type: type[T], method: str, wait_s: float = REQUEST_TIMEOUT_S, **arguments: object) -> T:
         """Call a method of the old server's `Session`, and return its result. Raises LinkError, HostError."""
@@ -83,19 +81,24 @@ class Link:
         self._process.kill()
         has_message = select.select([self._process.stderr], [], [], 0)[0]
         message = os.read(self._process.stderr.fileno(), 4096) if has_message else b""
-        return message.decode(errors="replace").strip().rpartition("\n")[2]
+        last_line = message.decode(errors="replace").strip().rpartition("\n")[2]
+        return f"{last_line} ({RENEWAL_HINT})" if "Permission denied" in last_line else last_line
 
     def watch(self, known: Record | None = None, timeout_s: float = 0.0) -> Record:
         """Return the record as soon as it differs from ``known``, or at the timeout. Raises LinkError, HostError.
 
-        Once the record says that the cutover is committed, a marker file is written on this host. From then on, the
-        returned state is always COMMITTED, whatever the old server says.
+        A commit is believed only if the operator has armed this host. A marker file is then written, and from then
+        on, the returned state is always COMMITTED, whatever the old server says.
         """
         record = self.call(Record, "watch", timeout_s + REQUEST_TIMEOUT_S, known=known, timeout_s=timeout_s)
         if self._settings.opened_file.exists():
             return replace(record, state=cutover.COMMITTED)
         if record.state == cutover.COMMITTED:
-            files.make_folder(self._settings.opened_file.parent)
+            armed_file = self._settings.armed_file
+            if not armed_file.exists() or time.time() - armed_file.stat().st_mtime > ARMED_S:
+                raise HostError(
+                    "the old server reports an unexpected commit; holdfast app import --cutover checks it"
+                )
             files.replace(self._settings.opened_file, "")
         return record
 
@@ -112,18 +115,11 @@ class Link:
         """See `Shell.run`."""
         return self.call(str, "run", command.timeout_s + REQUEST_TIMEOUT_S, command=command)
 
-    def wrap(self, command: Command) -> tuple[str, ...]:
-        """See `Shell.wrap`."""
-        # "old" is the old server's alias in ssh_config.
-        return (*self.ssh_argv, "old", f"cd / && {shlex.join((*self._settings.sudo, *as_user(command)))}")
-
 
 @contextmanager
 def open_link(settings: ImporterSettings) -> Iterator[Link]:
     """Yield a new connection. Its first call raises LinkError if the old server cannot be reached."""
-    socket = settings.run_folder / f"ssh-{threading.get_native_id()}"
-    ssh_argv = ("ssh", "-F", f"{settings.config_folder}/ssh_config", "-S", str(socket))
-    files.discard(socket)
-    argv = (*ssh_argv, "-M", "old", shlex.join((*settings.sudo, *settings.old_program, "serve")))
+    # "old" is the old server's alias in ssh_config. The key has a forced command there.
+    argv = ("ssh", "-F", f"{settings.config_folder}/ssh_config", "-T", "old")
     with commands.spawn(argv, FOREVER, stdin=commands.PIPE) as process:
-        yield Link(settings, process, ssh_argv)
+        yield Link(settings, process)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.model.live_import import FollowJob, FollowState
+from holdfast.model.live_import import ARMED_SUFFIX, FollowJob, FollowState
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +28,7 @@ class FolderSettings:
     ``job`` is the name under which the progress is reported. The optional fields are set only for a shared folder:
 
     - ``lock_file``: only the host that holds this lock copies the folder.
+    - ``ended_file``: a marker in the shared file system, which tells all hosts that this import has ended.
     - ``bulk_load``, ``local_copy``, ``check_copy``: see `SharedFolderTerms`.
     """
 
@@ -36,6 +37,7 @@ class FolderSettings:
     target: str
     user: str
     lock_file: str = ""
+    ended_file: str = ""
     bulk_load: tuple[str, ...] = ()
     local_copy: str = ""
     check_copy: tuple[str, ...] = ()
@@ -47,8 +49,6 @@ class ImporterSettings:
 
     - ``hooks_folder``: the folder of the programs that switch visitors between the old site and the new application.
     - ``opened_file``: a marker that exists once this host knows that the cutover is committed.
-    - ``old_program``: the command line of Holdfast's helper program on the old server.
-    - ``sudo``: the prefix with which a command runs as root on the old server.
     """
 
     host: str
@@ -56,10 +56,13 @@ class ImporterSettings:
     run_folder: Path
     hooks_folder: Path
     opened_file: Path
-    old_program: tuple[str, ...]
-    sudo: tuple[str, ...]
     database: DatabaseSettings | None
     folders: tuple[FolderSettings, ...]
+
+    @property
+    def armed_file(self) -> Path:
+        """The marker with which the operator allows a commit; see `live_import.armed_file`."""
+        return self.opened_file.with_suffix(ARMED_SUFFIX)
 
 
 @dataclass(frozen=True, slots=True)

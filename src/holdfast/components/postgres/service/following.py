@@ -16,7 +16,7 @@ from dataclasses import dataclass
 
 from holdfast.components.postgres.dump_schemas import NAME_PREFIX, RELATIONS
 from holdfast.components.postgres.import_traps import choose_settings
-from holdfast.components.postgres.quoting import quote_literal
+from holdfast.components.postgres.quoting import quote_identifier, quote_literal
 from holdfast.host import records
 from holdfast.host.errors import HostError
 from holdfast.model.live_import import Examination, Fence, FollowJob, FollowState, Shell
@@ -32,6 +32,9 @@ MARKER_WAIT_S = 0.5
 # The timeout for statements that read whole tables.
 SCAN_TIMEOUT_S = 6 * 3600.0
 START_AGAIN_REMEDY = "Run holdfast app import --abort, and import again"
+_DATABASE_COMMENT_SQL = (
+    "SELECT shobj_description(oid, 'pg_database') FROM pg_database WHERE datname = current_database();"
+)
 _TIMELINE_SQL = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 _DUMP_OPTIONS = (
     "--schema-only", "--encoding=UTF8", "--no-owner", "--no-privileges", "--no-tablespaces", "--no-publications",
@@ -176,6 +179,9 @@ class PostgresFollower:
 
     def stop(self, *, keep_data: bool) -> None:
         """Drop the subscription and the import's own objects. Without ``keep_data``, empty the whole database."""
+        # A host that is absent now may return with its importer, and become the leader.
+        database = quote_identifier(self.job.database)
+        self.target.run_as_superuser(f"COMMENT ON DATABASE {database} IS '{self.name} has ended';")
         if self._read_subscription():
             self.target.run_as_superuser(target_sql.build_unsubscribe_sql(self.name))
         if self.target.run_as_owner(f"SELECT to_regnamespace('{self.name}');"):
@@ -186,6 +192,8 @@ class PostgresFollower:
         """Create the slot, load the schema and subscribe. `follow` repeats this until the subscription exists."""
         if state.is_fenced:
             raise HostError("the old database is fenced, so the cluster's data may be newer and is not replaced")
+        if self.target.run_as_superuser(_DATABASE_COMMENT_SQL) == f"{self.name} has ended":
+            raise HostError("the import has ended: run holdfast apply")
         if not state.wal_status:
             # Creating the slot waits until the old server's open transactions have ended.
             create_slot = f"SELECT pg_create_logical_replication_slot('{self.name}', 'pgoutput');"
