@@ -108,8 +108,8 @@ def find_sqlite_variable(environment: Mapping[str, str], folders: Collection[str
 
     ``folders`` are all folders and volumes that the application keeps.
     """
-    matches = {name: re.search(r"[\w./-]*/[\w.-]+\.(db|sqlite3?)\b", text) for name, text in environment.items()}
-    paths = {name: f"/{match[0]}" for name, match in matches.items() if match}
+    words = ((name, word) for name, text in environment.items() for word in re.findall(r"[\w./-]+", text))
+    paths = {name: f"/{word}" for name, word in words if re.search(r"/[\w.-]+\.(db|sqlite3?)\b", word)}
     for name, path in paths.items():
         enclosing = (folder for folder in folders if f"/{folder.lstrip('/')}/" in path)
         if max(enclosing, key=len, default="") in shared:
