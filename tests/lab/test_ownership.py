@@ -25,10 +25,11 @@ def test_new_files_go_to_the_user_and_those_of_root_stay(tmp_path: Path) -> None
     os.chown(home, UID, UID)
     (home / "of-root").touch()
     (system / "shadow").touch()
+    # init would refuse a state folder with these in it.
+    sudo_holdfast(home, "init -a peak=2")
     (home / ".holdfast/link").symlink_to(system)
     (home / ".holdfast/hard").hardlink_to(system / "shadow")
     for command in (
-        "init -a peak=2",
         "lab copy a/trial --network 10.9.0.0/24",
         "secret set KEY -f a/trial/cluster.yaml",
         "topology --svg ../system/picture.svg",

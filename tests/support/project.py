@@ -34,6 +34,7 @@ SAID_OUTSIDE = {
         ("src/holdfast/moving/compose/stores.py", each)
         for each in ("postgres", "postgresql", "galera", "mariadb", "redis", "valkey", "nginx", "haproxy")
     ),
+    *(("src/holdfast/moving/compose/variables.py", each) for each in ("postgres", "mariadb", "redis")),
     # A project names its drivers, and its settings name the engines to its framework.
     *(("src/holdfast/moving/project/stores.py", each) for each in ("postgres", "postgresql", "mariadb", "redis")),
     *((f"src/holdfast/moving/project/{name}", "redis") for name in ("django.py", "php.py")),

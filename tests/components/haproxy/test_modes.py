@@ -129,7 +129,8 @@ def test_a_live_import_concerns_only_its_application() -> None:
 def test_a_worker_starts_by_itself_at_the_commit(tmp_path: Path) -> None:
     unit = importing_files()["a/etc/systemd/system/app-worker-queue.service"]
     command = unit.partition("\nExecStart=")[2].partition("\n")[0].replace("$$", "$")
-    argv = shlex.split(command.replace(opened_file(LIVE_IMPORT), str(tmp_path / "opened")))
+    # The first word only sets the application's variables.
+    _, *argv = shlex.split(command.replace(opened_file(LIVE_IMPORT), str(tmp_path / "opened")))
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as worker:
         try:
             with pytest.raises(subprocess.TimeoutExpired):
