@@ -56,6 +56,20 @@ def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
     assert not list((tmp_path / "metrics2").iterdir())
 
 
+@pytest.mark.parametrize("cause", ["No space left on device", "disk quota exceeded"])
+def test_a_full_disk_on_another_line_shows_that_nothing_is_damaged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cause: str
+) -> None:
+    marker = tmp_path / "partitions/20270105/marker"
+    marker.parent.mkdir(parents=True)
+    marker.touch()
+    output = [f"cannot write to a file: {cause}", "panic: cannot open the partition 20270105"]
+    monkeypatch.setattr(crashes, "read_fatal_output", lambda _unit: output)
+    monkeypatch.setattr(put_aside, "drop_privileges", lambda _user, path: path.mkdir())
+    put_aside.main("x.service", "x", str(tmp_path / "partitions"), "FATAL|panic", "")
+    assert marker.exists()
+
+
 def test_what_was_put_aside_is_told() -> None:
     found = read_quarantine({"entries": {f"/var/lib/x.damaged/{BLOCK}.1798118400": 0}}, "/var/lib/x.damaged")
     assert f"damaged data ({BLOCK}.1798118400) was moved to /var/lib/x.damaged" in found.warning

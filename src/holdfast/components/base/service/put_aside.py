@@ -23,11 +23,16 @@ from holdfast.host import commands, crashes, quarantine
 from holdfast.host.activity import DATA_STALL
 
 # These errors mean that the data is intact, but cannot be read or written right now.
-NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
+DISK_FULL = re.compile("no space left|quota exceeded", re.IGNORECASE)
+# These excuse only their own line: an engine may also log them about its connections, beside a report of real damage.
+NOT_DAMAGED = re.compile("permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
 
 
 def find_damage_reports(lines: list[str], pattern: str) -> list[str]:
-    """Return the lines in which the engine reports damage."""
+    """Return the lines in which the engine reports damage. There are none if any line mentions a full disk."""
+    # An engine may log the cause on one line, and the failure that follows from it on another.
+    if any(DISK_FULL.search(line) for line in lines):
+        return []
     return [line for line in lines if re.search(pattern, line) and not NOT_DAMAGED.search(line)]
 
 
