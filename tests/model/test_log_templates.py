@@ -26,6 +26,12 @@ def test_a_traceback_is_represented_by_its_exception(entries: list[str]) -> None
         ("no mail for anna@example.org from 93.184.216.34", "no mail for *@* from *"),
         ("card 4111 1111 1111 1111 refused, password=hunter2", "card * refused, password=*"),
         ("https://me:secret@pay.example/v1?key=abc failed", "https://*pay.example/v1?* failed"),
+        ("no answer from postgres://me:mark/e@r@db:5432/shop", "no answer from postgres://*db:5432/shop"),
+        ("no answer from redis://:mark/'er@cache", "no answer from redis://*cache"),
+        ("cannot send https://h.example/a/MarkerMarkerMarkerX/b: 500", "cannot send https://h.example/a/*: 500"),
+        ("no route for '/user/reset-password/marker'", "no route for '/user/*'"),
+        ("error in /src/OrderHistoryController.php:15", "error in /src/OrderHistoryController.php:15"),
+        ("https://thelongestnameofashop.example/a", "https://thelongestnameofashop.example/a"),
         ("\x1b[31mcannot reach 93.184.216.34:443\x1b]0;title\x07", "cannot reach 93.184.216.34:443"),
         ('{"level":"error","msg":"no stock","customer":"Anna"}', "error: no stock"),
         (

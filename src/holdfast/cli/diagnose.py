@@ -12,7 +12,8 @@ from holdfast.model.limits import list_limits
 from holdfast.model.logs import LogQuery
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.diagnosis import diagnose as diagnose_outage
-from holdfast.runner.examination import examine
+from holdfast.runner.diagnosis import mask_diagnosis
+from holdfast.runner.examination import examine, mask_examination
 from holdfast.runner.leads import weigh_leads
 from holdfast.views.diagnosis import diagnosis_lines
 from holdfast.views.examination import examination_lines
@@ -37,7 +38,7 @@ def diagnose(
     if at:
         _explain_past_outage(cluster, parse_time("--at", at, datetime.now().astimezone()), output)
         return
-    examination = asyncio.run(examine(cluster))
+    examination = mask_examination(asyncio.run(examine(cluster)), cluster.vault.secret_names())
     # A lead is a possible cause. The verdict names the most likely one, and lists the others.
     verdict = weigh_leads(cluster.design, examination)
     host_facts = ((member.host, reading.facts) for member, reading in examination.status.members)
@@ -60,5 +61,5 @@ def _explain_past_outage(cluster: Cluster, moment: datetime, output: Format) -> 
     log_lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
     components = cluster.design.components.values()
     symptoms = [symptom for component in components for symptom in component.diagnostics.symptoms]
-    diagnosis = diagnose_outage(log_lines, symptoms, moment)
+    diagnosis = mask_diagnosis(diagnose_outage(log_lines, symptoms, moment), cluster.vault.secret_names())
     emit(output, diagnosis.as_json(), diagnosis_lines(diagnosis, since, until))

@@ -10,10 +10,12 @@ old versions of jsonpickle and cachetools.
 import ipaddress
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import IntEnum
+
+from holdfast.model.logs import SENSITIVE_PATH
 
 MAX_MESSAGE_LENGTH = 220
 _MAX_INPUT_LENGTH = 1000
@@ -65,10 +67,16 @@ _BEFORE_NAME = re.compile(
     r"changed to) $",
     re.IGNORECASE,
 )
+# The login of a URL. A password may contain any character, even a slash or an @.
+_URL_LOGIN = re.compile(r"(?<=://)(?:[^/\s:]*:\S*|[^/\s]+)@")
+# A URL's host, if there is one, and a path without the line number or the punctuation that follows it.
+_PATH = re.compile(r"""(//[^/\s]*)?(/[^\s'"`]*?)(?=(?::\d+){0,2}[:,.;)\]]{0,3}(?:[\s'"`]|$))""")
+# Servers shorten their messages. A secret that was cut off is recognized by this many of its first characters.
+_SECRET_HEAD_LENGTH = 12
 # Patterns of sensitive text, each with its replacement.
 _SENSITIVE = (
-    # The login and the query string of a URL.
-    (re.compile(r"(?<=://)[^/\s@]+@|(?<=[\w/]\?)[^\s'\"]+"), "*"),
+    # The query string of a URL.
+    (re.compile(r"(?<=[\w/]\?)[^\s'\"]+"), "*"),
     # Mail addresses.
     (re.compile(r"[\w.+%-]{1,64}@[\w-]{1,63}\.[\w.-]{0,99}[a-z]{2}\b(?<!\.service)"), "*@*"),
     # Values that follow a name such as "password" or "user".
@@ -151,16 +159,38 @@ def mask_values(message: str) -> str:
     Error codes and the names of tables, files and the like are kept. A person's name is kept too unless it is quoted,
     because it cannot be recognized.
     """
-    masked = _BARE_ADDRESS.sub(_mask_public_address, _QUOTED.sub(_mask_quoted, message))
+    masked = _BARE_ADDRESS.sub(_mask_public_address, _QUOTED.sub(_mask_quoted, mask_urls(message)))
     for pattern, replacement in _SENSITIVE:
         masked = pattern.sub(replacement, masked)
     return " ".join(masked.split())[:MAX_MESSAGE_LENGTH]
 
 
+def mask_urls(text: str) -> str:
+    """Return a text without the logins of URLs. Paths end before their first token, as in the access log."""
+    return _PATH.sub(_mask_path, _URL_LOGIN.sub("*", text))
+
+
+def mask_secrets(text: str, secrets: Collection[str]) -> str:
+    """Return a text with * in place of each of the ``secrets``, and of the logins of URLs."""
+    text = _URL_LOGIN.sub("*", text)
+    for secret in sorted(secrets, key=len, reverse=True):
+        text = text.replace(secret, "*")
+    # A secret of several lines, such as a key, is logged line by line.
+    for line in (line.strip() for secret in secrets for line in secret.splitlines()):
+        if len(line) >= _SECRET_HEAD_LENGTH and (head := line[:_SECRET_HEAD_LENGTH]) in text:
+            text = re.sub(rf"{re.escape(line)}|{re.escape(head)}\S*", "*", text)
+    return text
+
+
+def _mask_path(match: re.Match[str]) -> str:
+    before_token = re.match(SENSITIVE_PATH, match[2])
+    return f"{match[1] or ''}{before_token[1]}*" if before_token else match[0]
+
+
 def _mask_quoted(match: re.Match[str]) -> str:
     quote, text = match.groups()
     follows_keyword = _BEFORE_NAME.search(match.string[: match.start()])
-    if re.fullmatch(r"[\w./$-]+", text) and (follows_keyword or text.startswith("/") or text in ("on", "off")):
+    if re.fullmatch(r"[\w./$*-]+", text) and (follows_keyword or text.startswith("/") or text in ("on", "off")):
         return match[0]
     # A quoted error message is kept, because database drivers report the server's errors in that form.
     is_sentence = text.count(" ") >= 2 and not text.istitle()

@@ -1,7 +1,7 @@
 """Diagnose an outage from log lines alone: its cause, its consequences, and what customers noticed."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
 from holdfast.model.grouping import group_by_key
-from holdfast.model.log_templates import Severity, group_lines
+from holdfast.model.log_templates import Severity, group_lines, mask_secrets, mask_urls, mask_values
 from holdfast.model.logs import LogLine
 
 # Events less than OUTAGE_GAP apart belong to one outage. An event that can be a cause, such as the failure of a
@@ -62,6 +62,19 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
         customer_effects=tuple(report.event for report in reports if report.rank is Rank.NOTICED),
         new_errors=_find_new_errors(lines, cause.event.at),
     )
+
+
+def mask_diagnosis(diagnosis: Diagnosis, secrets: Collection[str]) -> Diagnosis:
+    """Return a diagnosis without the ``secrets``, and with the values in its log lines masked."""
+
+    def mask(event: Event) -> Event:
+        texts = event.description, event.remedy, event.line
+        description, remedy, line = (mask_secrets(text, secrets) for text in texts)
+        return replace(event, description=description, remedy=remedy, line=mask_values(line))
+
+    groups = diagnosis.other_failures, diagnosis.consequences, diagnosis.customer_effects, diagnosis.new_errors
+    first_cause = mask(diagnosis.first_cause) if diagnosis.first_cause else None
+    return Diagnosis(first_cause, *(tuple(map(mask, events)) for events in groups))
 
 
 def _find_new_errors(lines: Iterable[LogLine], onset: datetime) -> tuple[Event, ...]:
@@ -149,7 +162,7 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
         for symptom, pattern in patterns:
             if not fnmatchcase(line.unit, symptom.unit or "*") or not (match := pattern.search(line.text)):
                 continue
-            captures = {name: text for name, text in match.groupdict().items() if text}
+            captures = {name: mask_urls(text) for name, text in match.groupdict().items() if text}
             values = {"host": line.host, "unit": line.unit} | captures
             host, at, description = values["host"], line.at, symptom.description.format(**values)
             if symptom.reports_silent_host:

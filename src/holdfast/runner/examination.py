@@ -6,17 +6,18 @@ a server. An *inspection* is a collector that a component defines for diagnoses,
 
 import asyncio
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from statistics import median
 
 from holdfast.design.cluster_status import Status, with_traffic
 from holdfast.design.design import Design
-from holdfast.model.inspection import Inspection, Observation
-from holdfast.model.log_templates import Severity, mask_values
+from holdfast.model.inspection import Inspection, Observation, Suspect
+from holdfast.model.log_templates import Severity, extract_message, mask_secrets, mask_values
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Link, Unit
-from holdfast.model.probes import Call
+from holdfast.model.probes import Call, Reading
 from holdfast.model.terms import HttpTerms
 from holdfast.model.traffic import Traffic, merge_buckets
 from holdfast.model.traffic_analysis import assess_traffic
@@ -138,6 +139,33 @@ async def examine(cluster: Cluster) -> Examination:
         tuple(summary for host in answers for summary in _parse_logs(design, host, answers[host])),
         tuple(change for host in answers for change in _parse_changes(design, host, answers[host])),
         (*gaps, *failures),
+    )
+
+
+def mask_examination(examination: Examination, secrets: Collection[str]) -> Examination:
+    """Return an examination without the ``secrets``. Servers cannot remove them, because none knows them all."""
+    mask = partial(mask_secrets, secrets=secrets)
+
+    def mask_reading(reading: Reading) -> Reading:
+        reason, separator, log_line = mask(reading.reason).partition("; its log says: ")
+        warnings = {code: mask(text) for code, text in reading.warnings.items()}
+        return replace(reading, reason=reason + separator + mask_values(extract_message(log_line)), warnings=warnings)
+
+    def mask_suspect(suspect: Suspect) -> Suspect:
+        return replace(suspect, summary=mask(suspect.summary), evidence=tuple(map(mask, suspect.evidence)))
+
+    members = tuple((member, mask_reading(reading)) for member, reading in examination.status.members)
+    observations = tuple(
+        (member, inspection, replace(observation, suspects=tuple(map(mask_suspect, observation.suspects))))
+        for member, inspection, observation in examination.observations
+    )
+    return Examination(
+        replace(examination.status, members=members),
+        examination.now_s,
+        observations,
+        tuple(replace(log, message=mask(log.message)) for log in examination.logs),
+        tuple(replace(change, description=mask(change.description)) for change in examination.changes),
+        tuple(map(mask, examination.gaps)),
     )
 
 

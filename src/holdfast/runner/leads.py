@@ -29,7 +29,7 @@ from holdfast.model.leads import (
     Lead,
     Verdict,
 )
-from holdfast.model.log_templates import Severity, extract_message, mask_values
+from holdfast.model.log_templates import Severity
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.model.traffic import Traffic
@@ -127,7 +127,7 @@ def _weigh_members(symptom: Symptom, examination: Examination) -> Iterator[Lead]
             # Quote the log only if a cause was found on the host, such as a stopped unit. Otherwise the line may be
             # minutes old, and `_weigh_logs` reports the current errors.
             reason, _, log_line = reading.reason.partition("; its log says: ")
-            quote = mask_values(extract_message(log_line)) if reading.has_cause else ""
+            quote = log_line if reading.has_cause else ""
             summary = f"{member.name} is {reading.state}: {reason}" + (f"; its log says: {quote}" if quote else "")
             weight = _weigh_member(symptom, examination, member, reading)
             yield Lead(weight, "member", stage, hosts, summary, (), reading.remedy)

@@ -1,0 +1,91 @@
+"""`diagnose` prints no secret, whichever way its text comes from a server."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from holdfast.cli import diagnose as command
+from holdfast.cli.common import Format
+from holdfast.design.cluster_status import derive_status
+from holdfast.model.inspection import Inspection, Observation, Stage, Strength, Suspect
+from holdfast.model.log_templates import Severity, mask_values
+from holdfast.model.logs import LogLine
+from holdfast.model.member import Member
+from holdfast.model.probes import Call, Reading, State
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.examination import Change, Examination, LogSummary
+from holdfast.runner.vault import Vault
+
+SPEC = """\
+name: shop
+hosts: {a: 10.77.0.11}
+layers:
+  edge: {}
+  app: {package: miniflux, command: miniflux}
+"""
+# Without digits, nothing shows that this word is a password.
+PASSWORD = "MARKERabcdefGHIJKLmnopqrSTUVWXyz"
+SECRETS = {PASSWORD: "long", "MARKER pin": "short", "first line\nMARKERsecondline\n": "file"}
+LOG_TEXTS = [
+    f"error: {PASSWORD} was refused",
+    f"error: {'x ' * 98}{PASSWORD}",
+    "error: MARKER pin was refused",
+    "error: MARKERsecondline was refused",
+    "error: no answer from postgres://me:MARKER/x@db/shop",
+    "error: no route for /reset-password/MARKER",
+]
+
+
+@pytest.fixture(params=Format)
+def output(request: pytest.FixtureRequest) -> Format:
+    return request.param
+
+
+@pytest.fixture
+def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setattr(Vault, "secret_names", lambda _vault: SECRETS)
+    (tmp_path / "cluster.yaml").write_text(SPEC)
+    return tmp_path / "cluster.yaml"
+
+
+@pytest.mark.parametrize("text", LOG_TEXTS)
+def test_a_current_problem(
+    file: Path, output: Format, text: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def examine(cluster: Cluster) -> Examination:
+        app, masked = Member("app", "a"), mask_values(text)
+        readings = dict.fromkeys(cluster.design.members, Reading(State.OK))
+        readings[app] = Reading(State.DOWN, reason=f"it crashes; its log says: {text}", has_cause=True)
+        inspection = Inspection(Stage.APPLICATION, Call("", {}), lambda _: Observation())
+        observation = Observation((), (Suspect(Strength.DECISIVE, masked, (masked,)),))
+        return replace(
+            Examination(derive_status(cluster.design, readings), 0),
+            observations=((app, inspection, observation),),
+            logs=(LogSummary("a", "app", "app.service", masked, Severity.ERROR, 40, 29, 1, 0, None, 3600),),
+            changes=(Change("a", "app", "override", 30, masked),),
+            gaps=(masked,),
+        )
+
+    monkeypatch.setattr(command, "examine", examine)
+    command.diagnose(file=file, output=output)
+    printed = capsys.readouterr().out
+    assert "its log says: error: " in printed
+    assert "MARKER" not in printed
+
+
+@pytest.mark.parametrize("text", LOG_TEXTS)
+def test_a_past_outage(
+    file: Path, output: Format, text: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = datetime.now(UTC).replace(microsecond=0)
+
+    async def logs(*_: object) -> list[LogLine]:
+        return [LogLine(now, "a", "app.service", 3, line) for line in (text, f"{text}: Cannot allocate memory")]
+
+    monkeypatch.setattr(Cluster, "logs", logs)
+    command.diagnose(at=now.isoformat(), file=file, output=output)
+    printed = capsys.readouterr().out
+    assert "What happened first" in printed or '"first": {' in printed
+    assert "MARKER" not in printed
