@@ -81,6 +81,14 @@ def test_languages_are_kept_apart(site: LabCluster) -> None:
     assert fetch(site, "/?Vary=Accept-Language", "Accept-Language: de") == german != french
 
 
+def test_only_nginx_can_use_the_fetcher(site: LabCluster) -> None:
+    """The balancer believes the visitor's address that comes from there."""
+    curl = ("curl", "-so", "/dev/null", "-w", "%{http_code}", "http://127.0.0.2:7910/")
+    for user in ("www-data", "nobody"):
+        status = site.inside("a", "runuser", "-u", user, "--", *curl, check=False)
+        assert (status != "000") == (user == "www-data")
+
+
 def test_pages_outlast_an_outage_unless_they_were_deleted(site: LabCluster) -> None:
     news = fetch(site, "/news")
     assert fetch(site, "/draft").endswith(" 200")
@@ -90,6 +98,6 @@ def test_pages_outlast_an_outage_unless_they_were_deleted(site: LabCluster) -> N
     site.inside("a", "systemctl", "stop", "app")
     try:
         assert fetch(site, "/news") == news
-        assert fetch(site, "/draft").endswith(" 404")
+        assert fetch(site, "/draft").endswith(" 503")
     finally:
         site.inside("a", "systemctl", "start", "app")

@@ -152,7 +152,7 @@ class AppOptions(ResourceOptions):
         ge=0,
         le=600,
         description="How many seconds the edge caches pages for visitors without cookies, such as 10. The edge "
-        "also serves these pages during an outage. Do not use it if pages depend on the visitor's address.",
+        "also serves these pages during an outage. The application does not see these visitors' addresses.",
     )
     environment: dict[ImageVariable, Text] = Field(
         default_factory=dict,

@@ -241,8 +241,8 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "changing_flag": local_balancer.offer.terms.rollout_flag_file,
         "modes_dir": local_balancer.offer.terms.modes_dir,
         "page_caches": page_lifetimes_s,
-        # nginx needs a separate `location` block for each lifetime.
-        "page_lifetimes_s": sorted(set(page_lifetimes_s.values())),
+        # Only nginx may connect to this port, on any loopback address.
+        "page_fetcher": f"127.0.0.2:{OTHER_BALANCERS_PORT}",
         "asset_kinds": ASSET_KINDS,
         "names": sorted({domain for terms in terms_by_app.values() for domain in terms.domains}),
         "rejects_unknown_names": not default_app and not options.http_proxies,
