@@ -16,14 +16,14 @@ name: pages
 hosts: {{a: 10.147.0.11}}
 layers:
   edge: {{vip: 10.147.0.100}}
-  app: {{source: counter, command: python3 counter.py, domains: [shop.test], page_cache_s: {LIFETIME_S}}}
-  wiki: {{kind: app, source: counter, command: python3 counter.py, domains: [wiki.test]}}
+  app: {{source: numbered-pages, command: python3 counter.py, domains: [shop.test], page_cache_s: {LIFETIME_S}}}
+  wiki: {{kind: app, source: numbered-pages, command: python3 counter.py, domains: [wiki.test]}}
 """
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
-    with own_cluster(tmp_path_factory, "pages", SPEC, "counter") as cluster:
+    with own_cluster(tmp_path_factory, "pages", SPEC, "numbered-pages") as cluster:
         cluster.holdfast("apply", "-y", timeout_s=400)
         yield cluster
 
