@@ -98,6 +98,6 @@ def test_pages_outlast_an_outage_unless_they_were_deleted(site: LabCluster) -> N
     site.inside("a", "systemctl", "stop", "app")
     try:
         assert fetch(site, "/news") == news
-        assert fetch(site, "/draft").endswith(" 503")
+        assert fetch(site, "/draft") == fetch(site, "/draft", "Cookie: session=1"), "the error without a cache"
     finally:
         site.inside("a", "systemctl", "start", "app")
