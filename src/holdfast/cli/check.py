@@ -34,8 +34,8 @@ def check(
     refuse_tracked_state(state_folder(file))
     # The cluster file may refer to secrets, which are stored in the vault. Without the vault (as in CI), or before
     # the first apply, a reference to an unknown name may still become valid, so it is only a finding.
-    if not Vault.beside(file).is_new:
-        refuse_unknown_references(file, design)
+    if (vault := Vault.beside(file)).path.exists():
+        refuse_unknown_references(file, design, allows_unset=vault.is_new)
     refuse_unsafe_applications(file, design)
     spec = design.spec
     all_findings = collect_findings(file, design)

@@ -10,9 +10,13 @@ from holdfast.model.finding import Finding
 from holdfast.model.spec import Problem
 
 
-def refuse_unknown_references(file: Path, design: Design) -> None:
-    """Raise SpecError for a reference to an unknown variable or secret, or a secret that hides a variable."""
-    if problems := find_reference_problems(design):
+def refuse_unknown_references(file: Path, design: Design, allows_unset: bool = False) -> None:
+    """Raise SpecError for a reference to an unknown variable or secret, or a secret that hides a variable.
+
+    With ``allows_unset``, the values under ``environment`` may refer to secrets that are still to be set.
+    """
+    problems = [each for each in find_reference_problems(design) if not (allows_unset and "environment" in each.path)]
+    if problems:
         raise SpecError(locate_problems(cluster_text(file), str(file), problems))
 
 

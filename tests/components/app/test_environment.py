@@ -1,6 +1,7 @@
 """References in the option ``environment``, and the variables that it may override."""
 
 from dataclasses import replace
+from datetime import UTC, datetime
 from io import StringIO
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -10,6 +11,7 @@ import pytest
 from holdfast.components.app.recipes import recipe
 from holdfast.design.design import make_design, weaknesses
 from holdfast.design.lab_copy import rewrite_for_lab
+from holdfast.design.load import load
 from holdfast.model.debian import STABLE
 from holdfast.model.parts import fill_values
 from holdfast.model.rotation import Phase
@@ -119,6 +121,11 @@ def test_an_unknown_reference_is_refused_until_the_secret_is_set(desk: Desk) -> 
     assert (code, "DB_PASWORD" in findings) == (0, True), "without a vault, as in CI, it may be a secret"
     assert desk.holdfast("plan")[0]
     Vault(Path(".holdfast/vault.json"), {"given/other/db_pasword": "of another application"}).save()
+    assert desk.holdfast("check")[0] == 0, "before the first apply, secrets may still be missing"
+    assert desk.holdfast("plan")[0]
+    vault = Vault.beside(Path("cluster.yaml"))
+    vault.values_for(make_design(load(Path("cluster.yaml"))), datetime.now(UTC))
+    vault.save()
     for command in (["check"], ["plan"], ["apply", "-y"], ["release", "-y"]):
         code, _, error = desk.holdfast(*command)
         assert code
