@@ -45,6 +45,10 @@ class Watched:
     cluster: LabCluster
     messages: Messages
 
+    def evidence(self) -> str:
+        journal = ("journalctl", "--lines=25", "--unit=victorialogs-intake", "--unit=syslogng-*")
+        return "\n".join(self.cluster.inside(host, *journal, check=False) for host in "bc")
+
     def ask(self, host: str, path: str, session: str, *options: str) -> str:
         return self.cluster.inside(host, "curl", "-s", "--cookie", session, *options, f"{CONSOLE}/{path}")
 
