@@ -6,6 +6,7 @@ So each statement is rewritten in a form that all clients split alike, regardles
 
 import re
 from collections.abc import Iterable, Iterator
+from functools import partial
 
 from holdfast.components.galera.dump_text import SANDBOX, STRING, split_statements
 from holdfast.model.dump import DumpError
@@ -58,16 +59,16 @@ def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
                 text = re.sub(rb"NO_AUTO_CREATE_USER,|,?NO_AUTO_CREATE_USER", b"", text)
             is_plain_insert = text.startswith(b"INSERT INTO ") and b"/*" not in text
             if not is_plain_insert:
-                text = _NOT_PORTABLE.sub(_rewrite_unportable_token, text)
+                text = _NOT_PORTABLE.sub(partial(_rewrite_unportable_token, b"/*!" in text), text)
             yield _add_delimiter(_rewrite_escaped_quotes(text, backslash_escapes))
 
 
-def _rewrite_unportable_token(token: re.Match[bytes]) -> bytes:
+def _rewrite_unportable_token(has_versioned_comment: bool, token: re.Match[bytes]) -> bytes:
     if token["charset"]:
         return token["charset"] + b"_unicode_520_ci"
     # Remove two kinds of comment that clients parse wrongly: a comment nested in a versioned comment (/*! … */), and
     # an optimizer hint (/*+ … */), whose contents MySQL's client interprets.
-    if token[0].startswith(b"/*") and (b"/*!" in token.string or token[0].startswith(b"/*+")):
+    if token[0].startswith(b"/*") and (has_versioned_comment or token[0].startswith(b"/*+")):
         return b" "
     return b"" if token["definer"] else token[0]
 

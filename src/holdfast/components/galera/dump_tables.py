@@ -148,7 +148,8 @@ class TableRewriter:
     def _read_column(table: Table, definition: Sequence[Token]) -> None:
         column, (_, column_type, *attributes) = definition[0].value.lower(), list_words(definition)
         width = definition[3].word if attributes[:1] == ["("] and len(definition) > 3 else ""
-        table.size_checks[column] = partial(_fits_column, column_type, int(width) if width.isdecimal() else 0)
+        size = int(width) if width.isdecimal() and len(width) <= 10 else 0
+        table.size_checks[column] = partial(_fits_column, column_type, size)
         if column_type == "ENUM":
             table.enum_columns.add(column)
         if ("ROW", "END") in pairwise(attributes):
