@@ -99,6 +99,7 @@ def test_one_that_ends_again_and_again_is_called_ill() -> None:
     output = (
         "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\nNRestarts=9\nExecMainStatus=3\n"
     )
+    assert list(read_worker_states(Output(0, output)).restart_counts.values()) == [9]
     assert "it has exited 9 times, most recently with status 3" in read_worker_states(Output(0, output)).reason
     text = files(design())["app-worker-mail.service"]
     assert "RestartSteps=8\nRestartMaxDelaySec=1min\n" in text

@@ -79,7 +79,7 @@ def read_worker_states(output: Output) -> Reading:
         return Reading(State.UNKNOWN, reason=f"systemd does not answer: {output.stderr.strip()}")
     units = [_parse_properties(block) for block in output.stdout.split("\n\n")]
     problems = "; ".join(_stopped_workers(units))
-    return Reading(State.DEGRADED if problems else State.OK, reason=problems)
+    return Reading(State.DEGRADED if problems else State.OK, reason=problems, restart_counts=_count_restarts(units))
 
 
 def _parse_properties(text: str) -> dict[str, str]:
@@ -132,7 +132,12 @@ def _read_lock_holder(status: Mapping[str, Any]) -> Reading:
     # "busy" maps each running job to the number of seconds that a restart waits for the job to finish.
     waits_s = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
     state = State.DEGRADED if problems else State.OK
-    return Reading(state, role="workers", reason=problems, warnings=warnings, restart_waits_s=waits_s)
+    reading = Reading(state, role="workers", reason=problems, warnings=warnings, restart_waits_s=waits_s)
+    return replace(reading, restart_counts=_count_restarts(status["units"]))
+
+
+def _count_restarts(units: list[dict[str, str]]) -> dict[str, int]:
+    return {unit["Id"]: int(unit.get("NRestarts", 0)) for unit in units if "-worker-" in unit["Id"]}
 
 
 def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
