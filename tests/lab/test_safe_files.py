@@ -143,7 +143,7 @@ def test_local_sqlite_is_backed_up_and_exported_under_writes(cluster: LabCluster
     paths = {"notes": (f"{NOTES}/plain", f"{NOTES}/wal [1]*.db"), "box": (f"{VOLUME}/own/store",)}
     for layer, databases in paths.items():
         owners = cluster.inside("a", "stat", "--format=%u:%g %a", *databases)
-        assert "is stopped" in cluster.holdfast("restore", "--layer", layer, "--to", moment, "-y").stdout
+        assert "is stopped" in cluster.holdfast("restore", "--layer", layer, "--to", moment, "-y").stderr
         assert cluster.inside("a", "stat", "--format=%u:%g %a", *databases) == owners
         for database in databases:
             (tmp_path / "restored").write_bytes(
