@@ -160,12 +160,14 @@ async def wait_until_stable(ctx: RunContext, members: Iterable[Member]) -> None:
     last_changes: dict[Member, tuple[Mapping[str, int], float]] = {}
 
     def is_stable(member: Member, reading: Reading) -> bool:
+        if not reading.restart_counts:
+            return True
         counts, since_s = last_changes.get(member, ({}, 0.0))
         if reading.state is not State.OK or reading.restart_counts != counts:
             last_changes[member] = (reading.restart_counts, time.monotonic())
             return False
         stable_s = STABLE_AFTER_EXIT_S if any(counts.values()) else STABLE_S
-        return not counts or time.monotonic() - since_s >= min(stable_s, ctx.gate_timeout_s / 2)
+        return time.monotonic() - since_s >= min(stable_s, ctx.gate_timeout_s / 2)
 
     await wait_for(ctx, members, lambda readings: tuple(m for m in readings if not is_stable(m, readings[m])))
 
@@ -253,8 +255,9 @@ def _describe_reading(reading: Reading) -> str:
 
 async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], headline: str) -> str:
     texts = []
-    for member in pending:
-        log_lines = await _read_journal(ctx, member.host, _probed_units(ctx, member))
+    for member, reading in pending.items():
+        units = tuple(dict.fromkeys((*_probed_units(ctx, member), *reading.restart_counts)))
+        log_lines = await _read_journal(ctx, member.host, units)
         excerpt = (
             "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-SHOWN_LINES:]) or "(none)"
         )
