@@ -152,6 +152,9 @@ def apply(folder: Path, text: str, settle: Sequence[str] = ()) -> float:
 
 def compare(old: float, new: float) -> tuple[str, str, str]:
     """Return the cells of one figure: without the default, with it, and their ratio."""
+    if old <= 0:
+        # The request costs less than the load at rest varies.
+        return "too small", f"{float(f'{new:.3g}'):g}", ""
     return f"{float(f'{old:.3g}'):g}", f"{float(f'{new:.3g}'):g}", f"{new / old:.2f}"
 
 
