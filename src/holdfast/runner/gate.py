@@ -256,7 +256,9 @@ def _describe_reading(reading: Reading) -> str:
 async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], headline: str) -> str:
     texts = []
     for member, reading in pending.items():
-        units = tuple(dict.fromkeys((*_probed_units(ctx, member), *reading.restart_counts)))
+        # A web server's lines would crowd out those of a worker that keeps exiting.
+        exited_units = tuple(unit for unit, count in reading.restart_counts.items() if count)
+        units = exited_units if exited_units and reading.state is not State.DOWN else _probed_units(ctx, member)
         log_lines = await _read_journal(ctx, member.host, units)
         excerpt = (
             "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-SHOWN_LINES:]) or "(none)"
