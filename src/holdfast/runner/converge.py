@@ -73,10 +73,10 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
 
 def _started_applications(ctx: RunContext, plan: Plan) -> list[Member]:
     """Return the members of applications that a plan starts or restarts; all if it only finishes an apply."""
-    changes = (change for change in plan.changes if change.action != "-")
+    changes = [change for change in plan.changes if change.action != "-"]
     started = {change.member for change in changes if _interrupts([change]) or change.key.startswith("unit:")}
     names = (name for name, component in ctx.design.components.items() if component.kind == "app")
-    return [member for member in ctx.reachable_members(*names) if member in started or not plan.changes]
+    return [member for member in ctx.reachable_members(*names) if member in started or not changes]
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:
