@@ -47,7 +47,7 @@ the failure under load, then a check of all acknowledged writes. *Gap*: the long
 requests of one kind, in seconds. *Broken*: the drill found a violation, or missed a promised time. *Taken*: the
 largest share of the processors that other users of the computer took."""
 COMPARISON = """\
-The first of these failures, in the same run and on the same cluster, without `early_failover`. The last two rows have
+The first of these failures, on the same cluster, without `early_failover`. The last two rows have
 the default timings of Patroni, and those of Pigsty's preset *fast*. Nothing else was taken from these projects."""
 COLUMNS = ("median gap", "worst gap", "writes lost", "drills", "taken", "measured")
 MACHINES = 3
