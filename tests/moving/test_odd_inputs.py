@@ -22,7 +22,10 @@ DIGITS = "9" * 5000
         ({"compose.yaml": f"{WEB}    environment: {{A: {{b: c}}}}"}, Exit.ERROR),
         ({"compose.yaml": f"{WEB}    environment: {{A: {'true' * 20_000}}}"}, Exit.OK),
         ({"compose.yaml": f"{WEB}    environment: {{A: {'a/' * 20_000}}}\n    volumes: ['v:/data']"}, Exit.OK),
-        ({"compose.yaml": f"{WEB}    volumes: ['./a:/a.ini']\n  db: {{image: redis}}", "a": "em" * 20_000}, Exit.UNFIT),
+        (
+            {"compose.yaml": f"{WEB}    volumes: ['./a:/a.ini']\n  db: {{image: redis}}", "a": "em" * 20_000},
+            Exit.UNFIT,
+        ),
     ],
     ids=("pattern", "port", "mapping", "word", "path", "settings"),
 )
@@ -32,7 +35,9 @@ def test_init_ends_with_an_answer(tmp_path, monkeypatch, capsys, files, exit_cod
     assert Desk(tmp_path, monkeypatch, capsys).holdfast("init")[0] == exit_code
 
 
-@pytest.mark.parametrize("start", [b"CREATE TABLE a (b int", b"CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1"])
+@pytest.mark.parametrize(
+    "start", [b"CREATE TABLE a (b int", b"CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1"]
+)
 def test_a_statement_without_an_end_is_refused(start):
     with pytest.raises(DumpError, match="does not end within"):
         POSTGRES.read([b"-- PostgreSQL database dump\n" + start + b"; a" * 20_000])

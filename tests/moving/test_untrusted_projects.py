@@ -91,7 +91,10 @@ def test_a_build_gets_nothing_from_outside_the_release(desk, entries):
 
 
 def test_a_link_that_leaves_through_a_second_link_is_refused(desk):
-    write(desk.folder, {"cluster.yaml": CLUSTER % "", "site/here": Path(), "site/key": Path("here/../../home/vars")})
+    write(
+        desk.folder,
+        {"cluster.yaml": CLUSTER % "", "site/here": Path(), "site/key": Path("here/here/../../home/vars")},
+    )
     with pytest.raises(SpecError, match="symbolic link that points outside it: key"):
         load(FILE)
 
