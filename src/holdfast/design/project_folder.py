@@ -49,6 +49,13 @@ def format_paths(paths: Sequence[str]) -> str:
     return listed_paths + (", and more" if len(paths) > _MAX_LISTED_PATHS else "")
 
 
+def read_head(path: Path) -> str:
+    """Return the first `MAX_FILE_BYTES` of a file that `ProjectFolder` has found; "" if it is unreadable."""
+    with suppress(OSError), path.open("rb") as stream:
+        return stream.read(MAX_FILE_BYTES).decode(errors="replace")
+    return ""
+
+
 def is_private(target: Path, private: FileIds) -> bool:
     """Return whether a real path is one of the private files, or lies in one of the private folders."""
     paths = (path for path in (target, *target.parents) if os.path.exists(path))  # noqa: PTH110 (never raises)
@@ -93,11 +100,9 @@ class ProjectFolder:
         return target if self._is_included(name) or not IgnoreRules.above(root).ignores_file(root, name) else None
 
     def read(self, path: Path | str) -> str:
-        """Return the first `MAX_FILE_BYTES` of a file as text; "" unless `find_file` finds it and it is readable."""
-        if target := self.find_file(path):
-            with suppress(OSError), target.open("rb") as stream:
-                return stream.read(MAX_FILE_BYTES).decode(errors="replace")
-        return ""
+        """Return the beginning of a file as text; "" unless `find_file` finds it and it is readable."""
+        target = self.find_file(path)
+        return read_head(target) if target else ""
 
     def list_files(self) -> SourceFiles:
         """Return the files of the release, sorted.

@@ -3,14 +3,16 @@
 Only `holdfast check` and plans fail on these problems, so a running cluster can still be inspected and restored.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError, SpecError
 from holdfast.design.load import cluster_text, folder_of, tree_of
 from holdfast.design.parse import locate_problems
-from holdfast.design.project_folder import LINK_MODE
+from holdfast.design.project_folder import LINK_MODE, ProjectFolder, read_head
 from holdfast.model.spec import Spec
 from holdfast.model.tree import Tree
 
@@ -35,7 +37,12 @@ def read_source_tree(file: Path, spec: Spec, layer: str) -> Tree | None:
     with suppress(SourceError, OSError):
         if source := spec.sources.get(layer):
             entries = tree_of(file, spec, source)
-            file_paths = tuple(path for path, _, mode in entries if mode != LINK_MODE)
+            files = {name: path for name, path, mode in entries if mode != LINK_MODE}
             link_paths = tuple(path for path, _, mode in entries if mode == LINK_MODE)
-            return Tree(file_paths, folder_of(file, spec, source).read, link_paths)
+            return Tree(tuple(files), partial(_read, folder_of(file, spec, source), files), link_paths)
     return None
+
+
+def _read(folder: ProjectFolder, listed_files: Mapping[str, Path], name: str) -> str:
+    # A listed file is known to belong to the release. Resolving its path again would take longer than reading it.
+    return read_head(listed_files[name]) if name in listed_files else folder.read(name)
