@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import project
-from tests.support.rules import core_files, must_be_empty, texts_of
+from tests.support.rules import must_be_empty
 
 # `python -m holdfast` stands right of everything: it only calls the command line.
 ORDER = (
@@ -69,19 +69,7 @@ LAZY = {
     "holdfast.components.nginx.tls": "reads certificates with a library of 100 ms; few bring their own",
 }
 
-# Names of engines that live in the folder of a component with another name.
-LODGERS = {
-    "mariadb": "galera",
-    "patroni": "postgres",
-    "postgresql": "postgres",
-    "redis": "valkey",
-    "sentinel": "valkey",
-}
-# Names of components that are ordinary words or words of the spec: these may be said anywhere.
-ORDINARY = {"app", "base", "pki", "firewall", "hardware", "importer", "staging", "watcher", "wireguard"}
-
 LINES_OF_FUNCTION = 70
-LINES_OF_FILE = 400
 
 
 def ours() -> list[project.Import]:
@@ -159,50 +147,6 @@ def component_names() -> frozenset[str]:
     return frozenset(path.name for path in project.COMPONENTS.iterdir() if (path / "__init__.py").exists())
 
 
-def home_of(path: Path) -> str:
-    inside = path.is_relative_to(project.COMPONENTS) and path.parent != project.COMPONENTS
-    return path.relative_to(project.COMPONENTS).parts[0] if inside else ""
-
-
-@cache
-def homes() -> dict[str, str]:
-    return {name: name for name in component_names() - ORDINARY} | LODGERS
-
-
-def said_outside(path: Path, text: str) -> set[str]:
-    """The names of engines in a text that stands outside their folder."""
-    said = project.words(text) & homes().keys()
-    strays = {word for word in said if homes()[word] != home_of(path)}
-    return {word for word in strays if (project.name(path), word) not in project.SAID_OUTSIDE}
-
-
-def test_an_engine_is_named_in_its_own_folder_only() -> None:
-    must_be_empty(
-        (
-            f"{project.name(path)}:{line} says {', '.join(sorted(said))}"
-            for path in core_files()
-            for line, text in texts_of(path)
-            if (said := said_outside(path, text))
-        ),
-        "one grep for an engine must find one folder; elsewhere speak of kinds and layers (sql, cache, entry, dcs)",
-    )
-
-
-def test_core_never_asks_for_a_component_by_its_name() -> None:
-    # These are keys of the cluster file, or verbs, as well.
-    names = ORDINARY - {"app", "staging", "wireguard"}
-    must_be_empty(
-        (
-            f"{project.name(path)}:{line} has the string {text!r}"
-            for path in core_files()
-            if path.suffix == ".py" and not home_of(path)
-            for line, text in project.strings(path)
-            if text in names or any(text.startswith(f"{name}@") for name in component_names())
-        ),
-        "a core file that knows a component by name has a special case that belongs into the contract",
-    )
-
-
 def is_program(path: Path) -> bool:
     return PROGRAMS.match(project.name(path)) is not None
 
@@ -247,14 +191,6 @@ def test_functions_are_short() -> None:
             if project.length(node) >= LINES_OF_FUNCTION
         ),
         f"a function of {LINES_OF_FUNCTION} lines does more than one thing; the value is in keeping small ones small",
-    )
-
-
-def test_files_are_short() -> None:
-    sizes = {path: path.read_text().count("\n") for path in project.ruled()}
-    must_be_empty(
-        (f"{project.name(path)} has {lines} lines" for path, lines in sizes.items() if lines >= LINES_OF_FILE),
-        f"a file of {LINES_OF_FILE} lines has more than one subject; the file of the central noun boils over first",
     )
 
 

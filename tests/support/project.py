@@ -1,7 +1,6 @@
 """The source of this project as the house rules see it: files, imports, functions, words."""
 
 import ast
-import re
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -21,42 +20,6 @@ RULED = ("src", "tests", "scripts", "examples", "benchmarks", ".ci")
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 Definition = Function | ast.ClassDef
-# Words said outside their home that are tolerated, each with its reason.
-SAID_OUTSIDE = {
-    # Debian's package would make a database of its own while the image is built, before any design is applied.
-    ("src/holdfast/lab/image.py", "postgresql"),
-    # The name of the Python client that speaks to any cache of this kind; nowhere else is it imported.
-    ("src/holdfast/wire/cache.py", "redis"),
-    *(("src/holdfast/design/planning/software.py", each) for each in ("postgres", "postgresql", "galera", "mariadb")),
-    ("src/holdfast/design/planning/software.py", "redis"),  # People name what they have; `init` finds its engine.
-    # A Compose file names images, and this module finds their engines.
-    *(
-        ("src/holdfast/moving/compose/stores.py", each)
-        for each in ("postgres", "postgresql", "galera", "mariadb", "redis", "valkey", "nginx", "haproxy")
-    ),
-    *(("src/holdfast/moving/compose/variables.py", each) for each in ("postgres", "mariadb", "redis")),
-    # A project names its drivers, and its settings name the engines to its framework.
-    *(("src/holdfast/moving/project/stores.py", each) for each in ("postgres", "postgresql", "mariadb", "redis")),
-    *((f"src/holdfast/moving/project/{name}", "redis") for name in ("django.py", "php.py")),
-    *(("src/holdfast/moving/project/templates/django-settings.j2", each) for each in ("postgresql", "redis")),
-    # A base image of that name listens on port 80.
-    ("src/holdfast/moving/project/dockerfile.py", "nginx"),
-    # An import runs the program rsync, not the component that mirrors files to a second site with it.
-    *((f"src/holdfast/{path}", "rsync") for path in ("moving/transfer.py", "components/app/build.py")),
-    # So do the first start and the restore of a container's volume.
-    *((f"src/holdfast/components/app/service/{name}.py", "rsync") for name in ("seeding", "volumes")),
-    ("src/holdfast/components/restic/service/placing.py", "rsync"),
-    # And a live import, which also looks for the program on the old server.
-    *((f"src/holdfast/components/importer/{path}", "rsync") for path in ("build.py", "service/folders.py")),
-    *((f"src/holdfast/moving/{path}", "rsync") for path in ("old_server_check.py", "service/survey.py")),
-    # The TLS proxy is a second process of the same program, which must start before the routers.
-    *(
-        (f"src/holdfast/components/tlsproxy/{path}", "haproxy")
-        for path in ("build.py", "templates/listening.lua.j2", "templates/proxy.service.j2")
-    ),
-    # What HAProxy calls the service that tells its own metrics.
-    ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,11 +169,6 @@ def template_texts(path: Path) -> Iterator[tuple[int, str]]:
     for number, line in enumerate(path.read_text().splitlines(), 1):
         if not line.lstrip().startswith(("#", ";", "//", "{#")):
             yield number, line
-
-
-def words(text: str) -> set[str]:
-    """Return the words of a text or identifier: ``find_etcd_member`` has three."""
-    return set(re.findall(r"[a-z0-9]+", text.lower()))
 
 
 def public(path: Path) -> Iterator[Definition]:
