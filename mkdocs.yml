@@ -164,6 +164,4 @@ nav:
 # The home page shows what the README shows, and CONTRIBUTING.md links to the rest.
 not_in_nav: |
   overview.md
-  long-tests.md
-  soak-matrix.md
   how-to/soak.md

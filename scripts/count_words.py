@@ -1,7 +1,7 @@
 """Count the words of the pages for users, as `wc -w` does: ``python -m scripts.count_words [COMMIT...]``.
 
 These are all pages of the site, generated ones included, except the three about Holdfast's source code. A page counts
-whether or not the navigation lists it, so only a cut lowers the figure. Test records are counted separately.
+whether or not the navigation lists it, so only a cut lowers the figure.
 """
 
 import re
@@ -11,7 +11,6 @@ import sys
 USER_PAGE = re.compile(
     r"(README|CHANGELOG|SECURITY|docs/.+|examples/[^/]+/[^/]+|src/holdfast/components/[^/]+/README)\.md"
 )
-TEST_RECORDS = ("docs/long-tests.md", "docs/soak-matrix.md")
 
 
 def run_git(*arguments: str) -> str:
@@ -27,5 +26,4 @@ def count_words(commit: str) -> dict[str, int]:
 if __name__ == "__main__":
     for commit in sys.argv[1:] or ["HEAD"]:
         counts = count_words(commit)
-        in_records = sum(counts.pop(path, 0) for path in TEST_RECORDS)
-        print(f"{commit}: {sum(counts.values())} words in {len(counts)} pages, and {in_records} in test records")
+        print(f"{commit}: {sum(counts.values())} words in {len(counts)} pages")

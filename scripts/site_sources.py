@@ -20,7 +20,7 @@ PAGES_ELSEWHERE = ("*.md", "examples/*/*.md", "src/holdfast/components/*/README.
 # Code is matched first, so that what looks like a link in it stays as it is.
 CODE_OR_LINK = re.compile(r"^(`{3,})(?s:.*?)^\1$|`[^`]*`|\]\((?P<target>[^)\s#:]+)(?=[#)])", re.MULTILINE)
 # They mention every subject, and would bury the page that helps.
-NOT_SEARCHED = re.compile(r"CHANGELOG|long-tests|soak-matrix|examples/")
+NOT_SEARCHED = re.compile(r"CHANGELOG|examples/")
 EXCLUDE_FROM_SEARCH = "---\nsearch: {exclude: true}\n---\n\n"
 # Browsers start no worker from a file, so search would need a web server. They do start one from a blob.
 WORKER_FROM_BLOB = """if (location.protocol === "file:")

@@ -25,8 +25,7 @@ jobs:
         with:
           name: results
           path: |
-            docs/long-tests.md
-            docs/soak-matrix.md
+            scripts/long_tests.tsv
             scripts/soak/record.toml
       - if: always()
         run: make clean

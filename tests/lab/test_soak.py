@@ -6,11 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from scripts.long_tests import differs, git
 from scripts.soak.errors import UnsafeError
-from scripts.soak.record import read_record
+from scripts.soak.record import read_record, record_run
 from scripts.soak.run import set_up_cluster, verify_cluster
-from scripts.soak_matrix import record_run
 from tests.support.lab.soak import lab_for, operator_of, soak_argv, streamed
 from tests.support.lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
 from tests.support.project import ROOT
@@ -58,11 +56,9 @@ def test_a_short_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str])
 
 def assert_soak_passes(seed: int, length: Sequence[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Run the soak test of a seed and record the run. ``length`` is the option that sets the number of steps."""
-    commit = git(ROOT, "rev-parse", "--short=10", "HEAD")
-    was_dirty = differs(ROOT, commit)
     with capsys.disabled(), lab_for(file_of(seed), tmp_path) as cluster:
         print(f"\n{cluster.file}:\n{cluster.file.read_text()}", flush=True)
         code, output = streamed(soak_argv(cluster, "--seed", str(seed), *length))
         cluster.refuse_secrets(output, "soak")
-        record_run(cluster.file, output, f"{commit}-dirty" if was_dirty or differs(ROOT, commit) else commit)
+        record_run(seed, output, ROOT / "scripts/soak/record.toml")
         assert code == 0, f"seed {seed} failed"

@@ -1,12 +1,10 @@
-"""The cluster files of soak tests cover every pair of features, and the record says which have run."""
+"""The cluster files of soak tests cover every pair of features, and the record says which steps have run."""
 
-import json
 import re
-from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 import pytest
-from ruamel.yaml import YAML
 
 import holdfast.cli
 from holdfast.components import registry
@@ -16,16 +14,15 @@ from holdfast.design.planning.first_file import spec_of
 from holdfast.lab import topology
 from holdfast.lab.plan import LabError
 from holdfast.model.errors import Exit
+from holdfast.model.grouping import group_by_key
 from holdfast.workflows.clusters import open_design, refuse_outside_services
 from holdfast.workflows.lab import lab_of
 from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
 from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
 from scripts.soak.operator import Operator
 from scripts.soak.plan import Kind, plan_steps, unsupported_reason
-from scripts.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
+from scripts.soak.record import SoakRun, read_record, record_run
 from scripts.soak.till_source import write_code
-from scripts.soak_matrix import all_features, names, page, reported_run
-from tests.support.generated_pages import must_be_fresh
 from tests.support.lab.soak_files import (
     CONTAINER,
     FILES,
@@ -39,8 +36,6 @@ from tests.support.lab.soak_files import (
 )
 from tests.support.project import ROOT
 
-RUN = SoakRun(7, "abc", "2026-01-01", ("galera", "PHP"), ("patch", "rotate"))
-
 
 def exit_code(verb: str, file: Path) -> int:
     with pytest.raises(SystemExit) as ended:
@@ -48,12 +43,9 @@ def exit_code(verb: str, file: Path) -> int:
     return int(ended.value.code or 0)
 
 
-def test_the_page_is_fresh() -> None:
-    must_be_fresh(ROOT / MATRIX_PAGE, page(read_record()))
-
-
 def test_the_files_cover_every_pair() -> None:
-    every = all_features()
+    found = group_by_key(item for each in FILES for item in features_of(each.spec).items())
+    every = {factor: sorted(set(chain.from_iterable(each))) for factor, each in found.items()}
     for kind in ("database", "cache"):
         assert set(every[kind]) == {name for name, each in registry().items() if each.kind == kind}
     assert set(every["application"]) == set(Runtime)
@@ -102,26 +94,8 @@ def test_the_till_in_php_knows_the_verbs_of_its_twin() -> None:
     assert set(re.findall(r"'(\w+)' =>", php)) == {"rename", *re.findall(r'verb == "(\w+)"', python)}
 
 
-def test_a_run_is_recorded_with_the_hosts_that_it_began_with(tmp_path: Path) -> None:
-    file, path, steps = file_of(1), tmp_path / "cluster.yaml", plan_steps(11, list(Kind), 120)
-    path.write_text(json.dumps(with_host(YAML(typ="safe").load(file.text()), file.spec, 1)))
-    output = "\n".join(map(str, ("seed 11", *steps, *(f"{each}: 9 orders are there" for each in steps))))
-    with pytest.raises(ValueError, match="has passed"):
-        reported_run(path, output, "abc")
-    run = reported_run(path, f"{output}\nseed 11 has passed.", "abc")
-    assert (run.seed, run.features) == (11, names(features_of(file.spec)))
-    assert list(run.steps) == [each.kind for each in steps]
-    failed = reported_run(path, f"{output}\nerror: step 121  patch; killed after 3 s: lost", "abc")
-    assert failed == replace(run, failed="patch")
-
-
-def test_the_page_counts_steps_in_their_order() -> None:
-    back = replace(RUN, steps=RUN.steps[::-1])
-    text = page(Record((RUN, RUN, back), (Bug(7, "an order was lost"),)))
-    assert re.findall(r"(\d+) of \d+ pairs", text) == ["1", "2"]
-    assert re.findall(r"^\| ([a-z]+) .* (\d) \|", text, re.MULTILINE) == [
-        ("galera", "3"),
-        ("patch", "2"),
-        ("rotate", "3"),
-    ]
-    assert "| 7 | an order was lost | not yet |" in text
+def test_a_run_is_recorded_with_the_steps_that_passed(tmp_path: Path) -> None:
+    path, steps = tmp_path / "record.toml", plan_steps(11, list(Kind), 120)
+    output = "\n".join(map(str, ("seed 11", *steps, *(f"{each}: 9 orders are there" for each in steps[:-1]))))
+    record_run(11, f"{output}\nerror: step {steps[-1]}: lost", path)
+    assert read_record(path).runs == (SoakRun(11, tuple(each.kind for each in steps[:-1])),)
