@@ -24,6 +24,9 @@ from holdfast.lab.lab import lab_obstacle
 from holdfast.wire.http import HttpClient
 
 TITLE = "What backups cost"
+METHOD = """\
+`python -m benchmarks.backup`: PostgreSQL on three lab machines. Holdfast compresses and encrypts; the other tools do
+neither."""
 VIP = "10.78.3.100"
 KEEPER = "10.78.3.13"
 SPEC = f"""{SHOP}\
@@ -175,7 +178,7 @@ At rest, what backups add takes {memory_mb:.1f} MB of memory on a host at most.
 """
     sys.stdout.write(text)
     if chosen.page:
-        page.write(TITLE, text)
+        page.write(TITLE, f"{METHOD}\n\n{text}")
     return int(slower["a backup"] > SLOWER_AT_MOST or memory_mb > MEMORY_MB)
 
 

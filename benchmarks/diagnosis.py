@@ -25,6 +25,8 @@ from benchmarks.plan import HOLDFAST, SHOP, CommandError, cluster, healthy, mach
 from holdfast.lab.lab import lab_obstacle
 
 TITLE = "How often diagnose is right"
+METHOD = """\
+`python -m benchmarks.diagnosis` breaks a lab under load, and checks that `diagnose` names the cause."""
 RIGHT_AT_LEAST = 0.8
 # What fails within a minute of something else is told as a part of it: outages of their own come later.
 APART_S = 75.0
@@ -159,11 +161,11 @@ def main() -> int:
         with cluster(3, SPEC) as folder:
             rows += judge_all(drills, partial(diagnosed, folder))
     right = sum(row[2] == "yes" for row in rows)
-    table = page.table(("what was broken", "what diagnose said", "right"), rows)
-    text = f"Right in {right} of {len(rows)} {'drills' if drills else 'cases'}.\n\n{table}"
-    sys.stdout.write(f"{text}\n")
+    score = f"Right in {right} of {len(rows)} {'drills' if drills else 'cases'}."
+    sys.stdout.write(f"{score}\n\n{page.table(('what was broken', 'what diagnose said', 'right'), rows)}\n")
     if chosen.page:
-        page.write(TITLE, text)
+        table = page.table(("what was broken", "right"), ((broken, verdict) for broken, _, verdict in rows))
+        page.write(TITLE, f"{METHOD}\n{score}\n\n{table}")
     return int(right < RIGHT_AT_LEAST * len(names))
 
 

@@ -35,6 +35,8 @@ SHARE_S, SHARES = 3, 6
 LIMIT_ADDED_S = 0.5
 ACCESS_LOG = "/var/log/nginx/access.log"
 TITLE = "What readers notice when an application server dies"
+METHOD = """\
+`python -m benchmarks.edge`: requests for a static file of the sample shop, on three lab machines."""
 # Figure → what it is called on the page.
 SHOWN = {
     "requests": "GETs through the floating address, among them a power cut of one of three servers",
@@ -228,7 +230,8 @@ def main() -> int:
     say("\n".join(found["journal"]))
     sys.stdout.write(json.dumps({name: each for name, each in found.items() if name != "journal"}, indent=1) + "\n")
     if chosen.page:
-        page.write(TITLE, page.table(("what", "figure"), ((words, found[name]) for name, words in SHOWN.items())))
+        table = page.table(("what", "figure"), ((words, found[name]) for name, words in SHOWN.items()))
+        page.write(TITLE, f"{METHOD}\n\n{table}")
     return 1 if found["failed"] or found["added_s"] >= LIMIT_ADDED_S else 0
 
 

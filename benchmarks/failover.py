@@ -47,8 +47,8 @@ the failure under load, then a check of all acknowledged writes. *Gap*: the long
 requests of one kind, in seconds. *Broken*: the drill found a violation, or missed a promised time. *Taken*: the
 largest share of the processors that other users of the computer took."""
 COMPARISON = """\
-The first of these failures, on the same cluster, without `early_failover`. The last two rows have
-the default timings of Patroni, and those of Pigsty's preset *fast*. Nothing else was taken from these projects."""
+The rows of *timings* repeat the first failure without `early_failover`. Patroni's are its defaults, and Pigsty's
+its preset *fast*; nothing else was taken from these projects."""
 COLUMNS = ("median gap", "worst gap", "writes lost", "drills", "taken", "measured")
 MACHINES = 3
 # For how long all runs together wait for processors (s), and how often a run without them is made again.
@@ -220,13 +220,12 @@ def seconds(gap_s: float) -> str:
 
 
 def section(rows: Sequence[Row]) -> str:
-    """Return the section of the page: a table of the failures, and one of the other timings."""
+    """Return the section of the page: the failures, and then the first one with other timings."""
     failures = [(*DRILLS[row.drill], *_cells(row)) for row in rows if row.variant == DEFAULT_VARIANT]
-    timings = [(row.variant, *_cells(row)) for row in rows if row.variant != DEFAULT_VARIANT]
-    parts = [MEANING, page.table(("failure", "clients", *COLUMNS), failures)]
-    if timings:
-        parts += [COMPARISON, page.table(("timings", *COLUMNS), timings)]
-    return "\n\n".join(parts)
+    others = [row for row in rows if row.variant != DEFAULT_VARIANT]
+    timings = [(f"{row.variant} timings", DRILLS[row.drill][1], *_cells(row)) for row in others]
+    parts = [MEANING, page.table(("failure", "clients", *COLUMNS), failures + timings)]
+    return "\n\n".join([*parts, COMPARISON] if timings else parts)
 
 
 def wanted(drills: Sequence[str], variants: Sequence[str], measured: Sequence[Row]) -> dict[str, list[str]]:

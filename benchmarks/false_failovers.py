@@ -48,10 +48,9 @@ TOLD = {
 TITLES = ("database", "cache", "address")
 TITLE = "Disturbances that must not move anything"
 MEANING = """\
-Three lab machines at rest, with `early_failover`. *Database*, *cache*, *address*: how often each moved to another
-server, though none had died. The address moves when its holder stands still: it has to be elsewhere 0.6 s after a
-death, and a stop of 0.8 s cannot be told from one by then. *Watchers*: what `holdfast-watch` did; a doubt that is
-answered costs nothing. *Taken*: the largest share of the processors that other users of the computer took."""
+`python -m benchmarks.false_failovers`: three lab machines at rest, with `early_failover`. *Database*, *cache*,
+*address*: how often each moved to another server, though none had died. The address has to move 0.6 s after a death,
+so it also moves after a stop of 0.8 s. *Watchers*: what `holdfast-watch` did; an answered doubt is harmless."""
 COUNTED = ("doubts", "answers", "fences", "deposes", "kills", "process_deaths")
 
 

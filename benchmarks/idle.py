@@ -30,6 +30,9 @@ from benchmarks.plan import (
 from benchmarks.usage import Meter
 
 TITLE = "At rest, and how long commands take"
+METHOD = """\
+`python -m benchmarks.idle`: three lab machines with two applications, both databases, a cache, uploads, backups, logs
+and metrics."""
 # The last commit before the scripts on servers became one program.
 REFERENCE = "0c4f417f"
 TILL = ROOT / "tests/data/till"
@@ -133,29 +136,31 @@ def measure(reference: str) -> str:
         say("HEAD, on nine hosts")
         with machines_for(spec(9, 2), TILL) as folder:
             nine = sum(at_rest(folder, newer).values())
-    return report(reference, before, now, twelve, nine)
+    say(comparison(reference, before, now))
+    return report(now, twelve, nine)
 
 
-def report(reference: str, before: Figures, now: Figures, twelve: float, nine: float) -> str:
-    """Return the tables. ``twelve``, ``nine``: cores at rest with so many applications, and hosts."""
-    idle = sum(now.cores.values())
-    pairs = [("at rest (cores, all hosts together)", sum(before.cores.values()), idle)]
+def comparison(reference: str, before: Figures, now: Figures) -> str:
+    """Return a table of both versions, for the terminal."""
+    pairs = [("at rest (cores, all hosts together)", sum(before.cores.values()), sum(now.cores.values()))]
     pairs += [(f"{what} (s)", before.commands_s[what], took_s) for what, took_s in now.commands_s.items()]
-    versions = [(what, f"{old:.3g}", f"{new:.3g}", f"{new / old:.2f}") for what, old, new in pairs]
-    sizes = [
-        ("twelve applications instead of two", f"{twelve:.3g}", f"{twelve / idle:.2f}"),
-        ("nine hosts, the data on three of them", f"{nine:.3g}", f"{nine / 9 / (idle / 3):.2f} for each host"),
+    pairs += [
+        (f"{unit} (cores)", before.cores.get(unit, 0), now.cores[unit]) for unit in list(now.cores)[:SHOWN_UNITS]
     ]
-    units = [(unit, f"{before.cores.get(unit, 0):.3f}", f"{used:.3f}") for unit, used in now.cores.items()]
-    return "\n\n".join(
-        (
-            "`python -m benchmarks.idle`: three lab machines with two applications, both databases, a cache,\n"
-            f"uploads, backups, logs and metrics. *Before* is commit `{reference}`, in the same run.",
-            page.table(("", "before", "now", "ratio"), versions),
-            page.table(("at rest", "cores", "ratio"), sizes),
-            page.table(("cores at rest, by unit", "before", "now"), units[:SHOWN_UNITS]),
-        )
-    )
+    rows = [(what, f"{old:.3g}", f"{new:.3g}", f"{new / old:.2f}" if old else "") for what, old, new in pairs]
+    return page.table(("", reference, "HEAD", "ratio"), rows)
+
+
+def report(now: Figures, twelve: float, nine: float) -> str:
+    """Return the section of the page. ``twelve``, ``nine``: cores at rest with so many applications, and hosts."""
+    figures = {
+        "cores at rest, all hosts together": sum(now.cores.values()),
+        "with twelve applications": twelve,
+        "with nine hosts, the data on three": nine,
+        # The benchmark of sizes publishes the time of `status`.
+        **{f"{what} (s)": took_s for what, took_s in now.commands_s.items() if what != "`status`"},
+    }
+    return f"{METHOD}\n\n{page.table(('what', 'figure'), ((what, f'{each:.3g}') for what, each in figures.items()))}"
 
 
 def main() -> None:

@@ -70,6 +70,8 @@ layers:
 """
 SPECS = {3: THREE, 9: NINE}
 TITLE = "How long a plan with nothing to change takes"
+METHOD = """\
+`python -m benchmarks.plan`: labs of several sizes, already applied. *Ratio*: to the plan on the same lab."""
 # What the example shop needs.
 PACKAGES = "uvicorn, python3-starlette, python3-psycopg, python3-psycopg-c, python3-redis, python3-jinja2"
 
@@ -289,7 +291,7 @@ def main() -> int:
         sys.exit(str(error))
     sys.stdout.write(f"{table(results)}\n{rivals.absent()}")
     if chosen.page:
-        page.write(TITLE, table(results))
+        page.write(TITLE, f"{METHOD}\n\n{table(results)}")
     for line in (slow := too_slow(results)):
         say(line)
     return 1 if slow else 0

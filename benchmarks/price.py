@@ -200,7 +200,7 @@ def measure(folder: Path) -> str:
 
 
 def report(found: dict[str, list[Cost]]) -> str:
-    """Return the tables. ``found``: of each kind of request, the cost on the plain server and on the cluster."""
+    """Print where the time goes, and return the section. ``found``: each request's cost on both sides."""
 
     def beside(one: float, three: float) -> tuple[str, ...]:
         return f"{one:.3g}", f"{three:.3g}", f"{three / one:.2f}"
@@ -215,13 +215,13 @@ def report(found: dict[str, list[Cost]]) -> str:
     ]
     head = ("", "time, one server (ms)", "cluster", "ratio", "processor time, one server (ms)", "cluster", "ratio")
     where = [(what, *map(shares, pair)) for what, pair in found.items()]
+    say(page.table(("where the processor time goes (ms)", "one server", "cluster"), where))
     return "\n\n".join(
         (
             "`python -m benchmarks.price`: one plain server with local sockets, and a cluster of three, in turns.\n"
             "One visitor sends one request after the other. Times are medians. Processor time is that of all\n"
             f"servers, less what they use at rest. The computer's load average was {os.getloadavg()[1]:.0f}.",
             page.table(head, rows),
-            page.table(("where the processor time goes (ms)", "one server", "cluster"), where),
         )
     )
 

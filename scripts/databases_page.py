@@ -23,7 +23,7 @@ def databases_page() -> str:
         ("---",) * (1 + len(given)),
         ("`engine`", *(f"`{name}`" for name in ENGINES)),
         ("replication, with the default options", *(REPLICATION[name] for name in ENGINES)),
-        ("longest outage of writes when the leader's host dies", *(f"{each.failover_s:g} s" for each in given)),
+        ("the outage that `check` assumes when the leader's host dies ([measured](../measured.md#what-a-failure-costs-customers))", *(f"{each.failover_s:g} s" for each in given)),
         *((feature.value, *(_cell(each, feature) for each in given)) for feature in Feature),
     ]
     return "\n".join(
