@@ -37,11 +37,8 @@ def written() -> dict[str, str]:
 
 def alerts_page() -> str:
     """Return docs/reference/alerts.md."""
-    rows = (
-        f"| [{name}](#{name.lower()}) | {_urgency(each).lower()} | {_sentence(each.message)} |"
-        for name, each in alerts().items()
-    )
-    blocks = ["# Alerts", FRESH, INTRODUCTION, "\n".join(["| alert | urgency | message |", "|---|---|---|", *rows])]
+    index = textwrap.fill(", ".join(f"[{name}](#{name.lower()})" for name in alerts()), 120)
+    blocks = ["# Alerts", FRESH, INTRODUCTION, index]
     for name, each in alerts().items():
         message = textwrap.fill(f'**{_urgency(each)}:** "{_sentence(each.message)}"', 120)
         blocks += [f"## {name}", message, written()[name]]

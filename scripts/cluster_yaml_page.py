@@ -18,6 +18,8 @@ meaning, and `no`, `on` and `yes` are strings, not booleans. `holdfast check --e
 with its value, defaults included; `holdfast show schema` prints the JSON Schema for editors. Durations are numbers of
 seconds, or strings with a unit: `500ms`, `30s`, `2m`, `1h`.
 """
+# Their default in the schema is only the least that they get.
+_SIZED_BY_SERVER = ("maxmemory", "buffer_pool")
 _EVERY_LAYER = """\
 ## Every layer
 
@@ -66,7 +68,9 @@ def _section(title: str, node: Mapping[str, Any], path: str, found: Mapping[str,
     required = node.get("required", ())
     rows = [_row(key, each, key in required, path, found) for key, each in node["properties"].items()]
     table = "\n".join(("", head, *rows, "")) if rows else ""
-    return f"## {title}\n\n{_paragraph(node.get('description', ''))}\n{table}"
+    description = _paragraph(node.get("description", ""))
+    # "Options of the logs layer" would only repeat the heading.
+    return f"## {title}\n{table}" if description.startswith("Options ") else f"## {title}\n\n{description}\n{table}"
 
 
 def _paragraph(text: str) -> str:
@@ -76,7 +80,8 @@ def _paragraph(text: str) -> str:
 def _row(key: str, node: Mapping[str, Any], required: bool, path: str, found: Mapping[str, Any]) -> str:
     meaning = " ".join((node.get("description") or _resolved(node, found).get("description", "")).split())
     name = f"{path}.{key}".lstrip(".")
-    cells = (f"`{name}`", _type(node, found), _default(node, required), meaning)
+    default = "[sized](../explanation/sizing.md)" if key in _SIZED_BY_SERVER else _default(node, required)
+    cells = (f"`{name}`", _type(node, found), default, meaning)
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
@@ -110,5 +115,5 @@ def _plain_type(node: Mapping[str, Any], found: Mapping[str, Any]) -> str:
         return f"list of {_type(node['items'], found)}"
     if node.get("format") == "ipv4":
         return "IPv4 address"
-    names = {"string": "text", "integer": "whole number", "boolean": "true or false", "object": "mapping"}
+    names = {"string": "text", "integer": "integer", "boolean": "boolean", "object": "mapping"}
     return names.get(str(kind), str(kind))

@@ -4,6 +4,10 @@ from holdfast.model.guarantees import Feature, Guarantees
 from scripts.pages import FRESH
 from tests.support.databases import ENGINES, guarantees_of
 
+OUTAGE = (
+    "the outage that `check` assumes when the leader's host dies "
+    "([measured](../measured.md#what-a-failure-costs-customers))"
+)
 INTRO = """\
 What each database engine guarantees, and what it cannot do. `holdfast check` and `restore` take their
 sentences from the same data. See also [which one to take](../explanation/which-database.md)."""
@@ -11,7 +15,7 @@ REPLICATION = {
     "galera": "One server takes all writes, and a write is confirmed once the others have received it. Without a "
     "majority of its servers, MariaDB neither reads nor writes.",
     "postgres": "One leader takes all writes, and electing a new one takes a majority. A write is confirmed once 2 "
-    "servers have it on disk. If replicas are missing, the leader carries on with fewer copies.",
+    "servers have it on disk. Without a replica, writes wait.",
 }
 
 
@@ -23,7 +27,7 @@ def databases_page() -> str:
         ("---",) * (1 + len(given)),
         ("`engine`", *(f"`{name}`" for name in ENGINES)),
         ("replication, with the default options", *(REPLICATION[name] for name in ENGINES)),
-        ("the outage that `check` assumes when the leader's host dies ([measured](../measured.md#what-a-failure-costs-customers))", *(f"{each.failover_s:g} s" for each in given)),
+        (OUTAGE, *(f"{each.failover_s:g} s" for each in given)),
         *((feature.value, *(_cell(each, feature) for each in given)) for feature in Feature),
     ]
     return "\n".join(

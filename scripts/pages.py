@@ -1,6 +1,5 @@
 """The generated reference pages, as text: verbs with their options, and components."""
 
-import ast
 import inspect
 import re
 import textwrap
@@ -71,14 +70,14 @@ def cli_page() -> str:
     text = (
         "Data goes to stdout, and messages to stderr. `-o json` prints JSON with a `schema_version`. `NO_COLOR` is "
         "honoured, and output is animated only on a terminal. `holdfast --install-completion` sets up shell "
-        "completion. Add `-h` to any verb to see its help."
+        "completion. Add `-h` to any command to see its help, with more examples."
     )
     sections = [
         text
         for section, effect in SERVERS.items()
         for text in (f"## {section}\n\n{effect.capitalize()}.\n", *map(_section, _verbs_in(section)))
     ]
-    common = ["## Common options", "", "| option | meaning |", "|---|---|", *_common_rows()]
+    common = ["## Common options", "", _wrapped(_file_option()), "", *map(_item, _common_rows())]
     head = ["# The command line", "", FRESH, "", _wrapped(text), ""]
     return "\n".join([*head, *_exit_codes(), "", *common, "", *sections, *_aliases(), ""])
 
@@ -112,14 +111,28 @@ def _common_rows() -> tuple[str, ...]:
     return tuple(row for row, count in Counter(map(_row, options)).most_common() if row and count >= COMMON)
 
 
+def _file_option() -> str:
+    without = (f"`{words}`" for words, command in verbs().items() if not _takes(command, "--file"))
+    return f"All commands take `--file`, except {', '.join(without)}. Each command names the other common options that it takes."
+
+
+def _takes(command: Command, option: str) -> bool:
+    return any(option in each.opts for each in command.params)
+
+
+def _item(row: str) -> str:
+    return textwrap.fill(f"- {row}", 120, subsequent_indent="  ", break_on_hyphens=False)
+
+
 def _section(words: str) -> str:
     command = verbs()[words]
-    rows = [row for each in command.params if (row := _row(each)) and row not in _common_rows()]
-    shared = ", ".join(f"`{each.opts[0]}`" for each in command.params if _row(each) in _common_rows())
-    common = ["", f"Also: {shared}."] if shared else []
-    table = ["", "| argument or option | meaning |", "|---|---|", *rows] if rows else []
-    examples = ["", "```", *VERBS[words].examples, "```"]
-    return "\n".join([f"### holdfast {words}", "", _help(command), *examples, *table, *common, ""])
+    own = [_item(row) for each in command.params if (row := _row(each)) and row not in _common_rows()]
+    shared = [each.opts[0] for each in command.params if _row(each) in _common_rows() and "--file" not in each.opts]
+    also = [f"- {', '.join(f'`{option}`' for option in shared)}"] if shared else []
+    # The heading is example enough for a command without arguments.
+    examples = [f"    {each}" for each in VERBS[words].examples if each != f"holdfast {words}"]
+    blocks = (f"### holdfast {words}", _help(command), *examples[:1], "\n".join(own + also))
+    return "\n\n".join(filter(None, blocks)) + "\n"
 
 
 def _help(command: Command) -> str:
@@ -129,8 +142,7 @@ def _help(command: Command) -> str:
 def _row(parameter: Parameter) -> str:
     if parameter.name in ("help", "install_completion", "show_completion"):
         return ""
-    help_text = (getattr(parameter, "help", None) or "").replace("|", "\\|")
-    return f"| {_name(parameter)} | {help_text}{_default(parameter)} |"
+    return f"{_name(parameter)}: {getattr(parameter, 'help', None) or ''}{_default(parameter)}"
 
 
 def _name(parameter: Parameter) -> str:
@@ -177,21 +189,14 @@ def plan_page(answers: Path) -> str:
 
 def components_page() -> str:
     """Return docs/reference/components.md."""
-    intro = "Holdfast builds a cluster from these components. Each page covers ports, files, failures and limits."
-    head = ["| component | what it is | kind of layer |", "|---|---|---|"]
-    rows = [_component_row(each) for each in registry().values()]
-    return "\n".join(["# Components", "", FRESH, "", _wrapped(intro), "", *head, *rows, ""])
+    intro = "These are the names that `holdfast status` shows. Each links to its notes for maintainers."
+    return "\n".join(["# Components", "", FRESH, "", intro, "", *map(_component_item, registry().values()), ""])
 
 
-def _component_row(component: Component) -> str:
-    link = f"[{component.name}](../../src/holdfast/components/{component.name}/README.md)"
-    cells = (link, _purpose(component.name), component.kind)
-    return f"| {' | '.join(cells)} |"
-
-
-def _purpose(name: str) -> str:
-    doc = ast.get_docstring(project.tree(project.COMPONENTS / name / "__init__.py")) or ""
-    return doc.splitlines()[0].rstrip(".")
+def _component_item(component: Component) -> str:
+    readme = project.COMPONENTS / component.name / "README.md"
+    purpose = readme.read_text().partition("\n")[0].partition(": ")[2]
+    return _item(f"[{component.name}](../../{project.name(readme)}): {purpose}")
 
 
 def faults_page(design: Design) -> str:
@@ -199,14 +204,15 @@ def faults_page(design: Design) -> str:
     ((usual_promise, _),) = Counter(drill.promise for drill in scenarios(design)).most_common(1)
     intro = (
         "These are the drills of the example cluster; `holdfast drill list` shows yours. Those marked *lab* cannot "
-        "run on real servers, and `holdfast drill prove` runs those marked *fast*. Unless a row says otherwise, "
+        "run on real servers, and `holdfast drill prove` runs those marked *fast*. Unless it says otherwise, "
         f"{usual_promise}."
     )
     lab_faults = {fault.name for fault in faults_of(design) if fault.needs}
-    lines = ["| drill | what happens | what must hold | |", "|---|---|---|---|"]
+    lines = []
     for drill in scenarios(design):
         needs_lab = any(planned.fault in lab_faults for planned in drill.faults)
-        marks = ["lab"] * needs_lab + ["fast"] * drill.is_in_fast_suite
-        promise = "" if drill.promise == usual_promise else drill.promise
-        lines.append(f"| `{drill.name}` | {drill.title} | {promise} | {', '.join(marks)} |")
+        marks = ", ".join(["lab"] * needs_lab + ["fast"] * drill.is_in_fast_suite)
+        promise = "" if drill.promise == usual_promise else f" Expected: {drill.promise}."
+        lines.append(_item(f"`{drill.name}`{f' (*{marks}*)' if marks else ''}: {drill.title}.{promise}"))
+
     return "\n".join(["# Drills", "", FRESH, "", _wrapped(intro), "", *lines, ""])
