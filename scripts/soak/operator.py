@@ -15,12 +15,11 @@ from ruamel.yaml import YAML
 
 from holdfast.design.cluster_status import HEALTHY, UNSAFE
 from holdfast.design.design import make_design
-from holdfast.design.lab_copy import HEADING
 from holdfast.design.load import load
 from holdfast.host.waiting import polls
 from holdfast.lab.lab import Lab
 from holdfast.model.errors import Exit
-from holdfast.model.spec import Spec
+from holdfast.model.spec import LAB_COPY_HEADING, Spec
 from holdfast.runner.state import KEY_VARIABLE
 from scripts.soak.cluster_file import Document
 from scripts.soak.errors import SoakError, UnsafeError
@@ -65,7 +64,7 @@ class Operator:
         yaml = YAML(typ="safe", pure=True)
         document = change(yaml.load(self.file))
         with self.file.open("w") as file:
-            file.write(HEADING)
+            file.write(LAB_COPY_HEADING)
             yaml.dump(document, file)
 
     @contextmanager

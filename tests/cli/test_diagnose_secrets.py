@@ -84,7 +84,7 @@ def test_a_past_outage(
     async def logs(*_: object) -> list[LogLine]:
         return [LogLine(now, "a", "app.service", 3, line) for line in (text, f"{text}: Cannot allocate memory")]
 
-    monkeypatch.setattr(Cluster, "logs", logs)
+    monkeypatch.setattr("holdfast.cli.diagnose.search_logs", logs)
     command.diagnose(at=now.isoformat(), file=file, output=output)
     printed = capsys.readouterr().out
     assert "What happened first" in printed or '"first": {' in printed

@@ -27,7 +27,7 @@ from holdfast.drills.history import Outcome
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, Reading, State
-from holdfast.runner.operation import plan_backup
+from holdfast.runner.backup_plan import plan_backup
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from holdfast.wire.base import RefusedError, Wire, WireError

@@ -14,10 +14,11 @@ from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import Injector
 from holdfast.drills.judgement import build_record
 from holdfast.drills.monitoring import monitor
-from holdfast.drills.record import DrillRecord, Verdict
+from holdfast.drills.record import DrillRecord
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Reading, State
+from holdfast.model.verdict import Verdict
 from holdfast.wire.http import HttpClient
 from tests.support.fake_monitoring import Machines
 from tests.support.fake_site import Site

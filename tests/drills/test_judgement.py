@@ -22,9 +22,10 @@ from holdfast.drills.judgement import (
     report_vip_overlaps,
 )
 from holdfast.drills.maintenance import MaintenanceResult
-from holdfast.drills.record import Moment, PathStatistics, Promise, Verdict, worst
+from holdfast.drills.record import Moment, PathStatistics, Promise, worst
 from holdfast.drills.scenario import PlannedFault, Scenario, derive_drill_seed
 from holdfast.model.errors import Exit
+from holdfast.model.verdict import Verdict
 from holdfast.workflows.clusters import open_design
 from tests.support.cli import Desk, a_shop
 from tests.support.fake_wire import FakeWire

@@ -10,8 +10,8 @@ from holdfast.drills.check.lost_tail import without_tail
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import judge_recovery_point
-from holdfast.drills.record import Verdict
 from holdfast.model.promises import SitePromises
+from holdfast.model.verdict import Verdict
 from tests.support.cluster_files import build_design, build_spec
 from tests.support.histories import ledger, read, write
 from tests.support.sites import FILE, design

@@ -17,7 +17,8 @@ from holdfast.drills.clients.loads import Loads
 from holdfast.drills.clients.sessions import SessionLoad
 from holdfast.drills.clients.sql import run_on_leader
 from holdfast.drills.history import RequestKind
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
+from holdfast.model.verdict import Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import UnansweredError
 from holdfast.wire.sql import SqlSession

@@ -24,7 +24,7 @@ from holdfast.model.staging import Staging
 from holdfast.moving import promotion
 from holdfast.moving.promotion import Change, Listing
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import build_dump_commands
+from holdfast.runner.restore_plan import build_dump_commands
 from holdfast.views.staging import change_lines
 from holdfast.workflows.remote_command import print_lines
 from tests.support.cluster_files import build_spec

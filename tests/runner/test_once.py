@@ -17,7 +17,8 @@ from holdfast.model.parts import File, Once, Part
 from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import MatchRelease, Operation
+from holdfast.runner.operation import Operation
+from holdfast.runner.post_restore import MatchRelease
 from holdfast.wire.base import WireError
 from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec

@@ -14,8 +14,8 @@ from holdfast.drills.record import (
     Promise,
     Proof,
     Unsupported,
-    Verdict,
 )
+from holdfast.model.verdict import Verdict
 from holdfast.views.svg import topology_svg
 from tests.support.diagram_cluster import make
 

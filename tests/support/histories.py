@@ -15,7 +15,8 @@ from holdfast.drills.check.values import (
     SetRead,
 )
 from holdfast.drills.history import Outcome, Request, RequestKind
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
+from holdfast.model.verdict import Verdict
 
 OK, FAIL, DOUBT = Outcome.OK, Outcome.FAIL, Outcome.INDETERMINATE
 MEMBERS = ("a", "b", "c")

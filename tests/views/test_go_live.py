@@ -18,7 +18,6 @@ from holdfast.model.errors import Exit
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
-from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import expected_backups
 from holdfast.runner.plan import Plan
 from holdfast.runner.runs import RunSummary
@@ -196,7 +195,7 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
 @pytest.mark.slow
 def test_a_test_alert_and_a_test_mail_are_remembered(desk: Desk) -> None:
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"})
-    desk.monkeypatch.setattr(Cluster, "send_test_alert", AsyncMock(return_value="a"))
+    desk.monkeypatch.setattr("holdfast.cli.alert.send_test_alert", AsyncMock(return_value="a"))
     desk.monkeypatch.setattr("holdfast.cli.mail.ask_relays", lambda *_: {"a": ""})
     desk.holdfast("alert", "test")
     desk.holdfast("mail", "test", "me@example.org")

@@ -12,9 +12,10 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from rich.console import Console, RenderableType
 
-from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
+from holdfast.drills.record import CheckResult, DrillRecord, Proof
 from holdfast.drills.record_json import as_json
 from holdfast.host import records
+from holdfast.model.verdict import Verdict
 from holdfast.views.report.html import render_html
 from holdfast.views.report.junit import render_junit
 from holdfast.views.report.markdown import render_markdown

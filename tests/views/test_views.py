@@ -19,8 +19,9 @@ from holdfast.runner.runs import RunSummary
 from holdfast.views.changes import plan_lines
 from holdfast.views.findings import findings_lines
 from holdfast.views.page import Line, Page, columns, wrap_line
+from holdfast.views.settings import explain_lines
 from holdfast.views.status import StatusView
-from holdfast.views.tables import explain_lines, history_lines
+from holdfast.views.tables import history_lines
 from holdfast.views.text import clean, counted, format_list
 from tests.support.diagram_cluster import host_down, make, status_of
 from tests.support.views import shown

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.design.errors import SpecError
-from holdfast.design.lab_copy import HEADING
 from holdfast.design.load import load
 from holdfast.model.errors import UsageError
+from holdfast.model.spec import LAB_COPY_HEADING
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
@@ -84,7 +84,7 @@ def test_no_option_or_command_passes_for_a_name(tmp_path: Path, host: str, login
         address(tmp_path, host, login)
 
 
-@pytest.mark.parametrize("heading", ["", HEADING], ids=["its key", "a copy"])
+@pytest.mark.parametrize("heading", ["", LAB_COPY_HEADING], ids=["its key", "a copy"])
 def test_nothing_leads_from_a_lab_to_a_real_server(tmp_path: Path, heading: str) -> None:
     if not heading:
         (tmp_path / ".holdfast/ssh").mkdir(parents=True)
@@ -163,7 +163,7 @@ def test_a_lab_sends_no_visitors_to_real_servers(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     address(tmp_path, "public: 203.0.113.2")
     assert addresses_outside_lab(file, load(file)) == ()
-    address(tmp_path, "public: 203.0.113.2", heading=HEADING)
+    address(tmp_path, "public: 203.0.113.2", heading=LAB_COPY_HEADING)
     with pytest.raises(UsageError, match=r"203\.0\.113\.2 would lead to real servers"):
         refuse_real_addresses(file, load(file))
 

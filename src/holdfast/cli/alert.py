@@ -6,6 +6,7 @@ from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption,
 from holdfast.runner.runs import record_run
 from holdfast.views.alerts import alerts_lines
 from holdfast.views.terminal import say
+from holdfast.workflows.alerts import list_alerts, send_test_alert
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
@@ -14,7 +15,7 @@ def alert_list(
 ) -> None:
     """Show the firing alerts and their remedies, urgent alerts first."""
     cluster = open_cluster(file, without=without)
-    alerts = asyncio.run(cluster.alerts())
+    alerts = asyncio.run(list_alerts(cluster))
     data = {"cluster": cluster.design.spec.name, "alerts": [alert.as_json() for alert in alerts]}
     emit(output, data, alerts_lines(alerts))
 
@@ -23,5 +24,5 @@ def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -
     """Send a test alert to all receivers. The alert resolves after a minute."""
     cluster = open_cluster(file, without=without)
     with record_run(file, "alert test", cluster.design.digest):
-        host = asyncio.run(cluster.send_test_alert())
+        host = asyncio.run(send_test_alert(cluster))
     say(f"all receivers accepted the test alert from {host}; it resolves within a minute")

@@ -14,7 +14,7 @@ from holdfast.model.finding import Finding, Severity
 from holdfast.runner.vault import Vault
 from holdfast.views.failures import failure_lines
 from holdfast.views.findings import findings_lines
-from holdfast.views.tables import explain_lines
+from holdfast.views.settings import explain_lines
 from holdfast.views.terminal import show
 from holdfast.workflows.check import collect_findings, summarize_file
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design, state_folder

@@ -15,6 +15,7 @@ from holdfast.runner.diagnosis import diagnose as diagnose_outage
 from holdfast.runner.diagnosis import mask_diagnosis
 from holdfast.runner.examination import examine, mask_examination
 from holdfast.runner.leads import weigh_leads
+from holdfast.runner.logs import search_logs
 from holdfast.views.diagnosis import diagnosis_lines
 from holdfast.views.examination import examination_lines
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
@@ -58,7 +59,7 @@ def diagnose(
 
 def _explain_past_outage(cluster: Cluster, moment: datetime, output: Format) -> None:
     since, until = moment - WINDOW_BEFORE, moment + WINDOW_AFTER
-    log_lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
+    log_lines = asyncio.run(search_logs(cluster, LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
     components = cluster.design.components.values()
     symptoms = [symptom for component in components for symptom in component.diagnostics.symptoms]
     diagnosis = mask_diagnosis(diagnose_outage(log_lines, symptoms, moment), cluster.vault.secret_names())

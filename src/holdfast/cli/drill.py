@@ -1,22 +1,21 @@
-"""The ``drill`` commands: list the drills, run one or a suite of them, and test the cluster under load."""
+"""The ``drill`` commands: list the drills, and run one or a suite of them."""
 
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption, Format, OutputOption, SeedOption, YesOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, SeedOption, YesOption, emit
 from holdfast.design.design import to_json_data
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported_faults
-from holdfast.drills.record import Verdict, worst
+from holdfast.drills.record import worst
 from holdfast.drills.record_json import as_json
-from holdfast.model.errors import Exit, UsageError
+from holdfast.model.errors import Exit
+from holdfast.model.verdict import Verdict
 from holdfast.views.report.terminal import drill_summary_lines, proof_table_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_suite import choose_seed, run_single_drill, run_suite
-from holdfast.workflows.load import LoadOptions, run_load_test
 
-DEFAULT_DURATION_S = 60.0
 # A drill's verdict says whether the cluster kept the promises in its cluster file, such as `rto` and `rpo`.
 EXIT_CODES = {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}
 
@@ -64,41 +63,3 @@ def drill_prove(
     emit(output, as_json(proof), proof_table_lines(proof))
     say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
     raise typer.Exit(EXIT_CODES[worst(record.verdict for record in proof.drills)])
-
-
-def drill_load(
-    file: FileOption = CLUSTER_FILE,
-    app: AppOption = "",
-    page: Annotated[
-        list[str] | None,
-        typer.Option("--page", help="A page that visitors read, such as /search?q=tea. May be repeated."),
-    ] = None,
-    within_s: Annotated[
-        float, typer.Option("--within", min=0.05, help="The longest acceptable response time, in seconds.")
-    ] = 0.5,
-    failures: Annotated[
-        bool, typer.Option("--failures", help="Repeat the measurement with each host down in turn.")
-    ] = False,
-    rate_per_s: Annotated[
-        float | None,
-        typer.Option("--rate", min=0.1, help="Keep the load at this many requests a second, and count failures."),
-    ] = None,
-    duration_s: Annotated[
-        float | None,
-        typer.Option("--for", min=1, help=f"Seconds to keep the load at --rate. Default: {DEFAULT_DURATION_S:g}."),
-    ] = None,
-    output: OutputOption = Format.TEXT,
-    yes: YesOption = False,
-) -> None:
-    """Add simulated visitors until responses are too slow, then report the cluster's capacity and its bottleneck.
-
-    The test stops as soon as responses are too slow. With --rate the load is constant, and the test continues even
-    while a server dies or an apply runs. If the application is the sample shop, the visitors also place orders.
-    """
-    if rate_per_s and failures:
-        raise UsageError("--rate and --failures cannot be combined: with --rate, take a host down yourself")
-    if duration_s and not rate_per_s:
-        raise UsageError("--for sets the duration of a test at a fixed rate, so it needs --rate")
-    options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, duration_s or DEFAULT_DURATION_S)
-    data, report = run_load_test(file, options, yes)
-    emit(output, data, report)

@@ -15,6 +15,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.logs import LEVELS, LogQuery
 from holdfast.model.parts import File, Unit
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.logs import follow_logs, search_logs
 from holdfast.views.logs import log_line
 from holdfast.views.page import Page
 from holdfast.views.terminal import show
@@ -66,13 +67,16 @@ def logs(
     if follow:
         asyncio.run(_follow(cluster, query, output))
         return
-    entries = asyncio.run(cluster.logs(query))
+    entries = asyncio.run(search_logs(cluster, query))
     data = {"lines": [entry.as_json() for entry in entries]}
     emit(output, data, Page(tuple(map(log_line, entries))))
 
 
 async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:
-    async with aclosing(cluster.follow_logs(query)) as entries:
+    async with (
+        cluster.require_fleet() as fleet,
+        aclosing(follow_logs(cluster.design, fleet, query, cluster.on_event)) as entries,
+    ):
         async for entry in entries:
             if output is Format.JSON:
                 typer.echo(json.dumps(entry.as_json()))

@@ -1,8 +1,8 @@
 """The ``remove`` command: take a cluster off its servers."""
 
 from holdfast.cli.common import FileOption, WithoutOption, YesOption
-from holdfast.workflows.changes import remove_from_servers
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.remove import remove_from_servers
 
 
 def remove(file: FileOption = CLUSTER_FILE, yes: YesOption = False, without: WithoutOption = None) -> None:

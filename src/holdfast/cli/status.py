@@ -11,7 +11,7 @@ from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption,
 from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.examination import fetch_status_with_traffic
+from holdfast.runner.traffic import fetch_status_with_traffic
 from holdfast.views.status import StatusView
 from holdfast.views.terminal import stdout_console
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster

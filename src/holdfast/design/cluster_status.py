@@ -10,12 +10,11 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.monitoring import MonitoringOptions
-from holdfast.model.probes import Reading, State
+from holdfast.model.probes import NEXT_PATCH_FACT, Reading, State
 from holdfast.model.site_state import BEHIND_PREFIX, NOT_READY_FACT, SITE_FACT, TERM_FACT, WRITING_FACT, Term
 from holdfast.model.spec import Spec
 from holdfast.model.storage import offsite_folder_of
 from holdfast.model.traffic import Traffic
-from holdfast.model.updates import NEXT_PATCH_FACT
 from holdfast.model.warnings import DATA_AT_RISK_CODES, Code, by_code
 
 HEALTHY = "healthy"

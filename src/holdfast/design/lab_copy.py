@@ -19,9 +19,8 @@ from holdfast.design.user_files import list_named_files
 from holdfast.design.yaml_editor import yaml_editor
 from holdfast.model.errors import UsageError
 from holdfast.model.mailing import mail_mode_of
-from holdfast.model.spec import Layer, Spec
+from holdfast.model.spec import LAB_COPY_HEADING, Layer, Spec
 
-HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
 # A lab needs none of these settings: it has its own SSH key and a private network, uses the clock of the computer
 # that runs it, and sends no mail.
 _OMITTED_FROM_TOP_LEVEL = ("ssh", "time_servers", "wireguard", "mail")
@@ -80,7 +79,7 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
                 options[key] = _replace_values(options[key], {path: str(file.parent / path)})
     buffer = StringIO()
     yaml.dump(data, buffer)
-    return LabCopy(HEADING + buffer.getvalue(), tuple(omitted_settings))
+    return LabCopy(LAB_COPY_HEADING + buffer.getvalue(), tuple(omitted_settings))
 
 
 def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:

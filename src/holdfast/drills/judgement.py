@@ -28,10 +28,10 @@ from holdfast.drills.record import (
     Moment,
     PathStatistics,
     Promise,
-    Verdict,
     worst,
 )
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
+from holdfast.model.verdict import Verdict
 
 # A cache may lose writes that were acknowledged within this time of the start of a fault. An isolated primary accepts
 # writes for at most 3 s: it tolerates 1 s of replication lag, rounds the lag to whole seconds, and checks it once a

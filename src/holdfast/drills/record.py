@@ -2,18 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from enum import StrEnum
 
 from holdfast.model.stored_keys import stored_keys
-
-
-class Verdict(StrEnum):
-    """Whether a promise held in a drill. ``unknown``: there is too little evidence to decide."""
-
-    KEPT = "kept"
-    BROKEN = "broken"
-    UNKNOWN = "unknown"
-
+from holdfast.model.verdict import Verdict
 
 WORST_FIRST = (Verdict.BROKEN, Verdict.UNKNOWN, Verdict.KEPT)
 

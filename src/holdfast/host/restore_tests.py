@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from holdfast.host import commands
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 # Each test is recorded under the name of its repository. If no repository had a backup to test, the failure is
 # recorded under this name instead.

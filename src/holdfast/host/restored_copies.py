@@ -13,12 +13,12 @@ from pathlib import Path
 
 from holdfast.host import commands, disks
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 # Free space needed beyond the size of the backup, for the WAL or binlog that is replayed.
 SPARE_BYTES = 1 << 30
 # A copy opened for manual inspection is stopped after this time.
-OPEN_FOR_S = WEEK_S
+OPEN_FOR_S = 7 * 24 * 3600.0
 # These systemd properties keep a copy from slowing down the production database.
 RESOURCE_LIMITS = ("MemoryMax=1G", "CPUWeight=idle", "IOSchedulingClass=idle")
 STOP_TIMEOUT_S = 3600.0

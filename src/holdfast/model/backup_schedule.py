@@ -10,10 +10,6 @@ WEEK_S = 7 * DAY_S
 SKEW_S = HOUR_S
 # The longest normal pause between two backups, which are made at least daily.
 MAX_PAUSE_S = DAY_S + HOUR_S
-# The timeout for work whose progress cannot be watched, such as waiting for a lock or for an SQL statement. At a rate
-# of one terabyte a day, it suffices for seven terabytes. A command whose progress can be watched gets `DATA_STALL` of
-# `host/activity.py` instead.
-DATA_TIMEOUT_S = 7 * DAY_S
 # After a failed retry, the next one waits this many times as long as the failed one took. Retries thus
 # take at most a tenth of the host's time.
 RETRY_FACTOR = 10

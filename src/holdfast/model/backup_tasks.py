@@ -2,9 +2,9 @@
 
 from datetime import datetime
 
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.member import Member
 from holdfast.model.task import Task, until_done
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 Argv = tuple[str, ...]
 

@@ -25,6 +25,8 @@ PROBES_FILE = "/etc/holdfast/health.json"
 # a file, the only key is "error". The state is then UNKNOWN, unless the probe's reader (`Probe.read`) handles that
 # key. `host/probe_runner.py` has the details.
 Answer = Mapping[str, Any]
+# The fact of a reading that has the time of the host's next scheduled patch run, as systemd prints it.
+NEXT_PATCH_FACT = "next patch run"
 
 
 class State(StrEnum):

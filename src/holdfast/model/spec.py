@@ -25,6 +25,7 @@ from holdfast.model.survivor import LostHost
 
 # The value of an application's option `cache` that selects no cache.
 NO_CACHE = "none"
+LAB_COPY_HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
 
 
 class Options(Section, MemoryOptions):

@@ -10,6 +10,10 @@ BACKUPS_REFUSED_PERCENT = 85
 # A certificate that expires within this many days causes a warning. Automatic renewal starts 30 days before the
 # expiry and is retried daily, so it has failed five times when the warning appears.
 CERTIFICATE_WARN_DAYS = 25
+# The timeout for work whose progress cannot be watched, such as waiting for a lock or for an SQL statement. At a rate
+# of one terabyte a day, it suffices for seven terabytes. A command whose progress can be watched gets `DATA_STALL` of
+# `host/activity.py` instead.
+DATA_TIMEOUT_S = 7 * 24 * 3600.0
 
 
 def connection_limit(max_connections: int) -> int:

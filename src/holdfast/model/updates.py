@@ -12,8 +12,6 @@ from holdfast.model.stored_keys import stored_keys
 
 PROGRAM = "/usr/local/lib/holdfast/patch"
 TIMEOUT_S = 300.0
-# The fact of a reading that has the time of the host's next scheduled patch run, as systemd prints it.
-NEXT_PATCH_FACT = "next patch run"
 # A line of `apt-get --simulate`: name, installed version, then the new version and its origins.
 _CHANGE = re.compile(r"(?:Inst|Remv) (\S+)(?: \[([^]]+)\])?(?: \((\S+) (.*))?")
 

@@ -2,10 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -13,26 +12,21 @@ from holdfast.design.cluster_status import NOT_ASKED, Status, derive_status
 from holdfast.design.design import Design
 from holdfast.design.references import refuse_unknown_references
 from holdfast.design.refusals import refuse_unsafe_applications
-from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.backup import BackupListing
 from holdfast.model.errors import KnownError
 from holdfast.model.event import Event
 from holdfast.model.folders import first_container_id
-from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import PICTURE, RUNBOOK, Effect
-from holdfast.model.probes import Output, Reading
+from holdfast.model.probes import Reading
 from holdfast.model.recipe import Recipe
-from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget
 from holdfast.model.spec import Host
+from holdfast.model.task import Task
 from holdfast.runner import (
     authority,
     builds,
     converge,
     gate,
-    logs,
-    patching,
-    post_restore,
     remote_tasks,
     removal,
     state,
@@ -47,7 +41,7 @@ from holdfast.runner.host_keys import record_host_keys
 from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
 from holdfast.runner.mail import find_mail_left_behind
-from holdfast.runner.operation import Action, MatchRelease, Operation, Patch, Restart, refuse_takeovers
+from holdfast.runner.operation import Operation, Restart, refuse_takeovers
 from holdfast.runner.plan import HostState, Plan, describe_stale_plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
@@ -58,10 +52,6 @@ from holdfast.runner.vault import Vault
 from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 from holdfast.wire.base import Wire
 
-NO_ALERTS = "this cluster sends no alerts: add `metrics: {}` under `layers`, then run holdfast apply"
-NO_ALERT_RECEIVER = "alerts have no receiver: add one under `alerts` in the metrics layer, then run holdfast apply"
-# The timeout of a test alert. It is long because alerts wait to be grouped, and a receiver may be slow to reject one.
-ALERT_TIMEOUT_S = 90.0
 # Once the lock is held, a plan is normally made again and compared with the confirmed one. That is skipped for a plan
 # younger than this. A change by another operator is still detected, because `Cluster.begin_run` compares the version
 # (the *stamp*) of the servers' state with that of the local state.
@@ -143,81 +133,6 @@ class Cluster:
         async with self.require_fleet() as fleet:
             return await list_backups(self.design, fleet, thorough, folder)
 
-    async def logs(self, query: LogQuery) -> tuple[LogLine, ...]:
-        """Return the log lines that match a query, oldest first. Raises RunError, UnreachableError."""
-        async with self.require_fleet() as fleet:
-            return await logs.search(self.design, fleet, query, self.on_event)
-
-    async def follow_logs(self, query: LogQuery) -> AsyncGenerator[LogLine]:
-        """Yield the log lines that match a query, then new ones as they arrive. Raises RunError, UnreachableError."""
-        async with self.require_fleet() as fleet:
-            async for line in logs.follow(self.design, fleet, query, self.on_event):
-                yield line
-
-    async def fetch_migration_times(self, component: str) -> Mapping[str, datetime]:
-        """Return the time at which each release's migrations ran; empty if unknown."""
-        async with self.open_fleet() as fleet:
-            return await post_restore.fetch_migration_times(self.design, fleet, component) or {}
-
-    async def alerts(self) -> tuple[ActiveAlert, ...]:
-        """Return the active alerts, urgent ones first. Raises RunError if no host can list them."""
-        reasons = []
-        for commands, host, output in await self._run_alert_command(lambda commands: commands.list_argv):
-            try:
-                return tuple(sorted(commands.read(output), key=lambda alert: (not alert.urgent, alert.started_at)))
-            except ValueError as error:
-                reasons.append(f"{host}: {error}")
-        raise RunError("; ".join(reasons) or NO_ALERTS)
-
-    async def send_test_alert(self) -> str:
-        """Send a test alert, and return the host that delivered it to all receivers. Raises RunError if none did."""
-        reasons = []
-        for _, host, output in await self._run_alert_command(lambda commands: commands.test_argv):
-            if not output.exit_code:
-                return host
-            reasons.append(f"{host}: {output.stderr.strip()}")
-        raise RunError("; ".join(reasons) or NO_ALERT_RECEIVER)
-
-    async def _run_alert_command(
-        self, select_argv: Callable[[AlertCommands], tuple[str, ...]]
-    ) -> list[tuple[AlertCommands, str, Output]]:
-        """Run a command on the hosts that send alerts until it succeeds; return the attempts, the last one first."""
-        attempts = []
-        commands_by_host = self.design.hook_results_by_host(lambda engine: engine.monitoring.alert_commands)
-        async with self.require_fleet() as fleet:
-            for host, commands in commands_by_host.items():
-                if host in fleet.wires and (argv := select_argv(commands)):
-                    output = await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)
-                    attempts.append((commands, host, output))
-                    if not output.exit_code:
-                        break
-        return list(reversed(attempts))
-
-    async def find_recovery_targets(
-        self, component: str, requested_target: str, readings: Mapping[Member, Reading]
-    ) -> tuple[RecoveryTarget, ...]:
-        """Return the recovery targets that match the operator's request, querying the leader first.
-
-        Raises NoRecoveryTargetError with the reason from each member that was queried.
-        """
-        engine, reasons = self.design.components[component], []
-        members = sorted(
-            self.design.members_of(component), key=lambda member: readings[member].role not in engine.leading.roles
-        )
-        async with self.open_fleet() as fleet:
-            for member in members:
-                if engine.recovery is None or member.host not in fleet.wires:
-                    continue
-                query = engine.recovery.search(self.design.contexts[member], requested_target)
-                answer = await fleet.wires[member.host].run(query.argv, timeout_s=query.timeout_s)
-                try:
-                    return query.targets(answer)
-                except NoRecoveryTargetError as error:
-                    reasons.append(f"{member.host}: {error}")
-                    if readings[member].role in engine.leading.roles:
-                        break
-        raise NoRecoveryTargetError("\n".join(reasons) or f"no host of {component} answers")
-
     async def apply(self, plan: Plan, command: str = "apply", take_over: bool = False) -> None:
         """Apply a plan as an operation with a single step; see `carry_out`."""
         await self.carry_out(Operation(command, (plan,)), take_over=take_over)
@@ -248,15 +163,10 @@ class Cluster:
                             await self._converge(ctx, plan, operation.command, before_changes)
                         case Restart():
                             await converge.restart(ctx, step.component)
-                        case MatchRelease():
-                            await post_restore.match_release(ctx, step)
-                        case Patch():
-                            await patching.carry_out(ctx, step, self.connect)
-                        case Action():
-                            ctx.report(step.description)
-                            await step.run(ctx)
-                        case _:
+                        case Task():
                             await remote_tasks.carry_out(ctx, step)
+                        case _:
+                            await step.carry_out(ctx)
                 if any(isinstance(step, Plan) for step in operation.steps):
                     Releases.beside(self.file).mark_live()
                 # End the run first, so that the history on the servers includes its outcome.

@@ -4,12 +4,10 @@ The *onset* is the time at which requests began to fail or slow down. A *collect
 a server. An *inspection* is a collector that a component defines for diagnoses, with a parser for its answer.
 """
 
-import asyncio
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from functools import partial
-from statistics import median
 
 from holdfast.design.cluster_status import Status, with_traffic
 from holdfast.design.design import Design
@@ -18,28 +16,18 @@ from holdfast.model.log_templates import Severity, extract_message, mask_secrets
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Link, Unit
 from holdfast.model.probes import Call, Reading
-from holdfast.model.terms import HttpTerms
-from holdfast.model.traffic import Traffic, merge_buckets
-from holdfast.model.traffic_analysis import assess_traffic
-from holdfast.runner import agent
+from holdfast.model.traffic import Traffic
 from holdfast.runner.agent import Data
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.root_causes import units_of
-from holdfast.wire.base import Wire
+from holdfast.runner.traffic import DIAGNOSIS_SAMPLE_BYTES, TIMEOUT_S, fetch_traffic, run_collectors
 
-# How much of the access log is sampled for each time interval (bucket). A line has about 400 bytes.
-STATUS_SAMPLE_BYTES, DIAGNOSIS_SAMPLE_BYTES = 12 * 1024, 48 * 1024
 # Logs are read from this long before the onset, because a cause may be logged before any request is affected.
 ONSET_MARGIN_S = 10.0
 # If no request is affected, the onset is assumed to be this long ago.
 DEFAULT_ONSET_AGE_S = 60.0
 # How long before the onset a change is still of interest.
 CHANGE_HORIZON_S = 900.0
-TIMEOUT_S, CONNECT_TIMEOUT_S = 12.0, 3.0
-_HTTPS_PORT = 443
-# This is higher than the limit for health probes, because inspections mostly sleep between two samples.
-_MAX_PARALLEL_COLLECTORS = 8
 _HELPERS = "holdfast.runner.onhost"
 
 
@@ -99,29 +87,18 @@ def find_onset_age_s(traffic: Iterable[Traffic]) -> float | None:
     return max(troubles, key=lambda trouble: trouble.importance).onset_age_s if troubles else None
 
 
-async def fetch_status_with_traffic(cluster: Cluster) -> Status:
-    """Return the cluster's status, including the statistics of recent requests.
-
-    Health gates use `Cluster.status` instead, so that failing requests cannot block a repair.
-    """
-    async with cluster.open_fleet() as fleet:
-        status = await cluster.status(fleet=fleet)
-        traffic, _ = await _fetch_traffic(cluster.design, fleet, STATUS_SAMPLE_BYTES)
-    return with_traffic(status, traffic)
-
-
 async def examine(cluster: Cluster) -> Examination:
     """Take the measurements for a diagnosis. Hosts and collectors that do not answer are left out."""
     design = cluster.design
     async with cluster.open_fleet() as fleet:
-        traffic, gaps = await _fetch_traffic(design, fleet, DIAGNOSIS_SAMPLE_BYTES)
+        traffic, gaps = await fetch_traffic(design, fleet, DIAGNOSIS_SAMPLE_BYTES)
         onset_age_s = (find_onset_age_s(traffic) or DEFAULT_ONSET_AGE_S) + ONSET_MARGIN_S
         now_s = traffic[0].at_s if traffic else time.time()
         inspections = design.hook_results(lambda engine: engine.diagnostics.inspections)
         calls = {host: _list_calls(design, host, inspections, now_s, onset_age_s) for host in fleet.wires}
         # Run the collectors first, then the health probes. In parallel, they would time out on a busy host, and would
         # measure each other's load.
-        answers, failures = await _collect(fleet, calls)
+        answers, failures = await run_collectors(fleet, calls)
         status = await cluster.status(thorough=True, fleet=fleet)
     observations = []
     for member, member_inspections in inspections.items():
@@ -169,43 +146,6 @@ def mask_examination(examination: Examination, secrets: Collection[str]) -> Exam
     )
 
 
-async def _fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tuple[tuple[Traffic, ...], list[str]]:
-    """Return the traffic of each application that has visitors, and the logs that could not be read."""
-    calls = design.hook_results(lambda engine: engine.diagnostics.traffic, sample_bytes)
-    answers, gaps = await _collect(fleet, {member.host: {"requests": (calls[member], TIMEOUT_S)} for member in calls})
-    logs = [answer["requests"] for answer in answers.values() if "counts" in answer.get("requests", ())]
-    # Finding no requests proves nothing if a log is missing, because the requests may have gone to that host.
-    if not any(log["counts"] for log in logs) and (gaps or not logs):
-        return (), gaps
-    now_s = median(log["now_s"] for log in logs)
-    applications = {
-        binding.server.component: design.contexts[binding.server].layer.name
-        for binding in design.bindings
-        if isinstance(binding.offer.terms, HttpTerms)
-    }
-    traffic = tuple(
-        assess_traffic(name, now_s, merge_buckets(log["counts"].get(component, {}) for log in logs))
-        for component, name in applications.items()
-    )
-    # If requests have stopped, there may be no visitors, or the site may be unreachable. Connect to find out.
-    silent_applications = [application for application in traffic if application.has_dropped and not application.rate]
-    vip = design.spec.edge.vip
-    if silent_applications and vip and not design.spec.sites and not await _can_connect(vip):
-        traffic = tuple(
-            replace(application, is_unreachable=application in silent_applications) for application in traffic
-        )
-    return traffic, gaps
-
-
-async def _can_connect(address: str) -> bool:
-    try:
-        _, writer = await asyncio.wait_for(asyncio.open_connection(address, _HTTPS_PORT), CONNECT_TIMEOUT_S)
-    except OSError:
-        return False
-    writer.close()
-    return True
-
-
 def _list_calls(
     design: Design, host: str, inspections: Mapping[Member, tuple[Inspection, ...]], now_s: float, onset_age_s: float
 ) -> dict[str, tuple[Call, float]]:
@@ -240,34 +180,6 @@ def _list_calls(
 def _is_service_or_slice(unit: Unit) -> bool:
     is_template_unit = "@." in unit.name
     return unit.name.endswith((".service", ".slice")) and not is_template_unit
-
-
-async def _collect(
-    fleet: Fleet, calls: Mapping[str, Mapping[str, tuple[Call, float]]]
-) -> tuple[dict[str, Data], list[str]]:
-    """Run collectors; return the answers of those that succeeded by host and key, and a phrase for each failure."""
-
-    async def collect_on(host: str, wire: Wire) -> Data:
-        probes = [
-            {"key": key, "collect": asdict(call), "timeout_s": timeout_s}
-            for key, (call, timeout_s) in calls.get(host, {}).items()
-        ]
-        return (
-            await agent.ask(wire, "observe", {"probes": probes, "max_parallel": _MAX_PARALLEL_COLLECTORS})
-            if probes
-            else {}
-        )
-
-    answers, failures = await run_on_hosts(fleet, collect_on)
-    gaps = [f"host {host} (no answer)" for host in fleet.unreachable if host in calls]
-    gaps += [f"host {host} ({reason[-80:]})" for host, reason in failures.items()]
-    for host, host_answers in answers.items():
-        for key, answer in tuple(host_answers.items()):
-            if len(answer) == 1 and answer.keys() & {"error", "exception", "exit_code"}:
-                reason = answer.get("error") or answer.get("exception") or "timed out"
-                gaps.append(f"{key.split()[0]} on {host} ({str(reason)[:60]})")
-                del host_answers[key]
-    return answers, gaps
 
 
 def _map_names_to_components(design: Design, host: str) -> dict[str, str]:

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
+from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.journals import search_journal
@@ -20,8 +21,14 @@ from holdfast.wire.base import Wire, WireError
 TIMEOUT_S = 70.0
 POLL_INTERVAL_S = 1.0
 MAX_LINES_PER_POLL = 10_000
-# Lines may arrive late, so each poll of `follow` searches this far back.
+# Lines may arrive late, so each poll of `follow_logs` searches this far back.
 REORDER_WINDOW = timedelta(seconds=15)
+
+
+async def search_logs(cluster: Cluster, query: LogQuery) -> tuple[LogLine, ...]:
+    """Return the log lines that match a query, oldest first. Raises RunError, UnreachableError."""
+    async with cluster.require_fleet() as fleet:
+        return await search(cluster.design, fleet, query, cluster.on_event)
 
 
 async def search(
@@ -59,7 +66,7 @@ async def search(
     return tuple(sorted(unique_lines, key=lambda line: (line.at, line.host)))[-query.limit :]
 
 
-async def follow(
+async def follow_logs(
     design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None] | None
 ) -> AsyncGenerator[LogLine]:
     """Yield the lines that match a query, then new ones as they arrive. Raises RunError if no server answers."""

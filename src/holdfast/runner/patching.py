@@ -5,7 +5,7 @@ import json
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from holdfast.design.design import Design
 from holdfast.host import records
@@ -19,7 +19,6 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect, Fleet, run_on_hosts
-from holdfast.runner.operation import Patch
 from holdfast.wire.base import Wire, WireError, single_chunk
 
 # A server with a lot of memory spends minutes in its firmware's self-test when it reboots.
@@ -27,6 +26,22 @@ REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
 ANSWER_TIMEOUT_S = 900.0
 RECONNECT_INTERVAL_S = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Patch:
+    """A step in which a host installs or rolls back updates. The last three fields are display text, as in `Task`."""
+
+    host: str
+    order: PatchOrder
+    connect: Connect
+    description: str
+    reason: str
+    interruption: str
+
+    async def carry_out(self, ctx: RunContext) -> None:
+        """Patch the host. Raises RunError."""
+        await _patch_host(ctx, self)
 
 
 async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
@@ -44,6 +59,7 @@ def plan_patch_steps(
     status_by_host: Mapping[str, PendingUpdates],
     readings: Mapping[Member, Reading],
     order: PatchOrder,
+    connect: Connect,
 ) -> tuple[Patch, ...]:
     """Return a step for each host that needs one.
 
@@ -68,7 +84,7 @@ def plan_patch_steps(
         else:
             description, reason = f"{host}: patch and restart", _explain_patch(status)
         host_order = replace(order, run_id=run_id, package_versions=package_versions)
-        return Patch(host, host_order, description, reason, "; ".join(interruptions[host]))
+        return Patch(host, host_order, connect, description, reason, "; ".join(interruptions[host]))
 
     def sort_key(host: str) -> tuple[bool, int, str]:
         return not status_by_host[host].last_turn.unfinished, len(interruptions[host]), host
@@ -126,7 +142,7 @@ def _list_interruptions(design: Design, host: str, readings: Mapping[Member, Rea
     return interruptions
 
 
-async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
+async def _patch_host(ctx: RunContext, step: Patch) -> None:
     """Send a host its `PatchOrder` and follow its progress. Raises RunError, WireError."""
 
     def report(event: Event) -> None:
@@ -136,7 +152,7 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
         await call_patch_tool(ctx.fleet.wires[step.host], "begin", records.dump(step.order))
     except HelperError as error:
         raise RunError(f"{step.host}: {error}") from error
-    if failure := await follow(ctx.fleet, step.host, connect, report):
+    if failure := await follow(ctx.fleet, step.host, step.connect, report):
         raise RunError(ctx.redact(failure))
 
 

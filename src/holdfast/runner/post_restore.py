@@ -6,8 +6,8 @@ possible, the migrations of the current release are run again.
 
 import asyncio
 import time
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from holdfast.design.design import Design
@@ -15,12 +15,38 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.converge import apply_component
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import MatchRelease
 from holdfast.wire.base import WireError
 
 # The query for the applied migrations is retried, because it fails until the application's database proxy has found
 # the restored leader.
 TIMEOUT_S, RETRY_INTERVAL_S = 60.0, 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class MatchRelease:
+    """A step that matches an application's release to its restored data; a no-op if they match already.
+
+    - ``release``: the live release.
+    - ``roll_back_to``: a function that takes the ID of an earlier release, selects that release, and returns the
+      resulting design. It returns None if the operator wants no rollback or that release is gone. In that case, the
+      migrations of the live release are run again.
+    - ``expected_release``: the release that was live at the recovery target, or "". It is taken if the restored data
+      is older than its record of releases.
+
+    The remaining fields are display text, as in `Task`.
+    """
+
+    component: str
+    release: str
+    roll_back_to: Callable[[str], Design | None]
+    description: str
+    expected_release: str = ""
+    reason: str = "the release must match the restored schema"
+    interruption: str = ""
+
+    async def carry_out(self, ctx: RunContext) -> None:
+        """Match the release to the data. Raises RunError."""
+        await match_release(ctx, self)
 
 
 async def fetch_migration_times(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:

@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from holdfast.design.design import Design
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.model.task import Task
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import is_leader, refuse_unknown_leader

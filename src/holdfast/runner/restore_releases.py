@@ -11,7 +11,7 @@ from datetime import datetime
 
 from holdfast.design.design import Design, make_design
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.operation import MatchRelease
+from holdfast.runner.post_restore import MatchRelease, fetch_migration_times
 from holdfast.runner.releases import Releases
 
 KEEP_RELEASE_FLAG = "--keep-release"
@@ -35,7 +35,7 @@ def release_steps(
     }
     for component, layer in layers_by_component.items():
         if release := design.spec.sources[layer].digest:
-            migration_times = asyncio.run(cluster.fetch_migration_times(component)) if target_time else {}
+            migration_times = asyncio.run(_query_migration_times(cluster, component)) if target_time else {}
             history = Releases.beside(cluster.file).history(layer)
             description = describe_release_match(layer, migration_times, target_time, history, keep_release)
             rollback = _make_rollback(cluster, layer, keep_release)
@@ -98,3 +98,9 @@ def describe_release_match(
         f"{prefix}: {layer} goes back to {matching_release[:12]}, which matches the data "
         f"(with {KEEP_RELEASE_FLAG}, the current release stays, and {migration_note})"
     )
+
+
+async def _query_migration_times(cluster: Cluster, component: str) -> Mapping[str, datetime]:
+    """Return the time at which each release's migrations ran; empty if unknown."""
+    async with cluster.open_fleet() as fleet:
+        return await fetch_migration_times(cluster.design, fleet, component) or {}

@@ -25,8 +25,8 @@ from holdfast.runner import gate
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import Action, MatchRelease, OperationStep
-from holdfast.runner.post_restore import RETRY_INTERVAL_S, TIMEOUT_S
+from holdfast.runner.operation import Action, OperationStep
+from holdfast.runner.post_restore import RETRY_INTERVAL_S, TIMEOUT_S, MatchRelease
 
 EMPTY_TIMEOUT_S = 600.0
 

@@ -16,7 +16,6 @@ from dataclasses import replace
 from holdfast.design.design import Design
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transition import Phase, plan_phases
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.programs import is_launcher
@@ -24,6 +23,7 @@ from holdfast.model.spec import Host
 from holdfast.model.storage import offsite_folder_of
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 from holdfast.runner import converge, membership, remote_tasks, removal, state
 from holdfast.runner.acting import act_on_hosts, install_program
 from holdfast.runner.cluster import Cluster

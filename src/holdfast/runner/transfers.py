@@ -18,11 +18,11 @@ from pathlib import PurePosixPath
 
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transfers import history_hosts, layer_of
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.event import Event
 from holdfast.model.history import History, Transfer
 from holdfast.model.member import Member
 from holdfast.model.parts import User
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 from holdfast.runner import agent, remote_tasks
 from holdfast.runner.acting import act, act_on_hosts
 from holdfast.runner.agent import Data, HelperError

@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from holdfast.audit.result import Audit
-from holdfast.drills.record import Verdict
+from holdfast.model.verdict import Verdict
 from holdfast.views.findings import finding_lines
+from holdfast.views.markdown import bullets, escape_markdown, table
 from holdfast.views.page import BLANK, Line, as_page, make_line
 from holdfast.views.report.document import banner, html_document, markdown_to_html
-from holdfast.views.report.markdown import bullets, escape_markdown, table
 from holdfast.views.symbols import SEVERITY_SYMBOLS, StyledSymbol
 from holdfast.views.text import capitalize_first, clean, counted, format_list
 

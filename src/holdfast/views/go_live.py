@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from holdfast.audit import tls
 from holdfast.design import cluster_status
-from holdfast.drills.record import Verdict
 from holdfast.model import canary, ssh_keys
 from holdfast.model.aliases import respell_command
 from holdfast.model.backup import BackupListing
@@ -16,6 +15,7 @@ from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
 from holdfast.model.finding import Severity
 from holdfast.model.monitoring import MonitoringOptions
+from holdfast.model.verdict import Verdict
 from holdfast.runner.plan import Plan
 from holdfast.views.description.subject import RunRecord, Subject
 from holdfast.views.text import counted, format_list, unique

@@ -5,7 +5,8 @@ from itertools import pairwise
 
 from holdfast.model.member import Member
 from holdfast.views.picture import Link
-from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
+from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, PictureLayout
+from holdfast.views.svg_elements import Box
 
 # Curves attach at least this far from the corners of a box.
 _ATTACHMENT_MARGIN = 24

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.views.picture import row_components, system_components
+from holdfast.views.svg_elements import Box
 from holdfast.views.text import wrap_into_rows
 from holdfast.views.topology import hosts_in, list_zones
 
@@ -28,31 +29,6 @@ CHIP_HEIGHT, CHIP_GAP = 22, 5
 CHIPS_WIDTH, CHIPS_MARGIN_TOP, CHIPS_MARGIN_BOTTOM = CARD_WIDTH - 12, 22, 10
 LEGEND_HEIGHT = 56
 MIN_WIDTH = 760
-
-
-@dataclass(frozen=True, slots=True)
-class Box:
-    """A rectangle."""
-
-    x: float
-    y: float
-    width: float
-    height: float
-
-    @property
-    def centre_x(self) -> float:
-        """The x coordinate of the centre."""
-        return self.x + self.width / 2
-
-    @property
-    def right(self) -> float:
-        """The x coordinate of the right edge."""
-        return self.x + self.width
-
-    @property
-    def bottom(self) -> float:
-        """The y coordinate of the bottom edge."""
-        return self.y + self.height
 
 
 @dataclass(frozen=True)

@@ -16,9 +16,9 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons, row_label
 from holdfast.views.picture_curves import AttachmentPoints, curve_path, drawable_links, peer_path
-from holdfast.views.picture_layout import BOX_HEIGHT, LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, Box, PictureLayout, lay_out
+from holdfast.views.picture_layout import BOX_HEIGHT, LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, PictureLayout, lay_out
 from holdfast.views.picture_palette import HUE_COUNT, SYMBOL_PATHS, css
-from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, xml
+from holdfast.views.svg_elements import Box, group, path, rect, tag, text, truncate, xml
 from holdfast.views.text import counted, format_list, unique
 from holdfast.views.topology import format_promises, format_spread
 

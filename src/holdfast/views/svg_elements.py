@@ -1,9 +1,34 @@
 """SVG elements as strings. All text from users and servers is escaped here, in one place."""
 
+from dataclasses import dataclass
 from html import escape
 
-from holdfast.views.picture_layout import Box
 from holdfast.views.text import clean
+
+
+@dataclass(frozen=True, slots=True)
+class Box:
+    """A rectangle."""
+
+    x: float
+    y: float
+    width: float
+    height: float
+
+    @property
+    def centre_x(self) -> float:
+        """The x coordinate of the centre."""
+        return self.x + self.width / 2
+
+    @property
+    def right(self) -> float:
+        """The x coordinate of the right edge."""
+        return self.x + self.width
+
+    @property
+    def bottom(self) -> float:
+        """The y coordinate of the bottom edge."""
+        return self.y + self.height
 
 
 def xml(content: str) -> str:

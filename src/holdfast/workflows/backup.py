@@ -8,8 +8,8 @@ from holdfast.model.errors import UsageError
 from holdfast.model.storage import offsite_folder_of
 from holdfast.model.warnings import Code
 from holdfast.runner import gate
+from holdfast.runner.backup_plan import plan_backup, plan_restore_tests
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.operation import plan_backup, plan_restore_tests
 from holdfast.workflows.changes import show_and_perform
 from holdfast.workflows.clusters import site_in_charge, without_standby
 

@@ -16,9 +16,8 @@ from holdfast.runner.operation import Operation, refuse_takeovers
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.vault import Vault
-from holdfast.views.changes import plan_lines, removal_lines, step_lines
+from holdfast.views.changes import plan_lines, step_lines
 from holdfast.views.terminal import confirm, on_interrupt, say, show
-from holdfast.workflows.clusters import refuse_during_live_import
 from holdfast.workflows.preflight import require_preflight_pass
 
 
@@ -171,22 +170,3 @@ def build_missing_artifacts(cluster: Cluster) -> None:
                 say(message)
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, _files_to_send(file, spec, source)))
-
-
-def remove_from_servers(cluster: Cluster, yes: bool) -> None:
-    """Take a cluster off its servers after confirmation, and keep its data. Raises UnreachableError, RunError."""
-    file, design = cluster.file, cluster.design
-    refuse_during_live_import(design.spec, layer="", operation="removing the cluster")
-    plan = asyncio.run(cluster.plan())
-    require_all_hosts(plan, "nothing was removed; use --without to skip a host")
-    if plan.moves:
-        raise RunError(
-            f"{file} lists different hosts than the running cluster has: "
-            "run holdfast apply, or undo your edit of the file; nothing was removed"
-        )
-    show(removal_lines(design, cluster.excluded_hosts))
-    confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
-    with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
-        asyncio.run(cluster.remove())
-    say(f"done: cluster {design.spec.name} was removed from its servers")
-    say(f"Keep {cluster.vault.path.parent}: it has the passwords for the remaining data and the key of the backups")

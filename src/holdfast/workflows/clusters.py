@@ -8,10 +8,8 @@ from functools import cache
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from holdfast.components.app.spec import AppOptions
 from holdfast.design.bind import BindError
 from holdfast.design.design import Design, make_design
-from holdfast.design.lab_copy import HEADING
 from holdfast.design.lab_exits import find_lab_exits
 from holdfast.design.load import load, read_small_text
 from holdfast.lab.owner import uses_public_addresses
@@ -20,7 +18,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.parts import PICTURE, RUNBOOK
 from holdfast.model.probes import Reading
-from holdfast.model.spec import Host, Spec
+from holdfast.model.spec import LAB_COPY_HEADING, Host, Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -54,7 +52,7 @@ def refuse_during_live_import(spec: Spec, layer: str, operation: str) -> None:
     """
     database_layers = [database_layer.name for database_layer in spec.of_kind("database")]
     for application in spec.live_imports.keys() & spec.layers.keys():
-        database = AppOptions.of(spec.layers[application]).database
+        database = getattr(spec.layers[application].options, "database", "")
         # An application that names no database layer may use any of them.
         may_be_app_database = layer in database_layers and database in ("", layer)
         if not layer or layer == application or may_be_app_database:
@@ -282,4 +280,4 @@ def refuse_outside_services(file: Path, spec: Spec) -> None:
 
 def is_lab_copy(file: Path) -> bool:
     """Return whether ``holdfast lab copy`` wrote the cluster file."""
-    return file.is_file() and file.read_text().startswith(HEADING)
+    return file.is_file() and file.read_text().startswith(LAB_COPY_HEADING)

@@ -22,12 +22,12 @@ from holdfast.model.recipe import release_name, split_release_name
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.gate import RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S
-from holdfast.runner.operation import make_switchover_operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
 from holdfast.workflows.clusters import closing_wire, cluster_of
 from holdfast.workflows.site_switch import find_unreachable_hosts
+from holdfast.workflows.switchover import make_switchover_operation
 
 # The timeout of the health gate for the bad release. That release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0

@@ -10,9 +10,10 @@ from holdfast.moving.database import Database, DatabaseAccess, run_script
 from holdfast.moving.inventory import measure_folder
 from holdfast.moving.uploads import UploadFolder, find_distinct_folders
 from holdfast.runner import authority, gate
+from holdfast.runner.backup_plan import plan_backup
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import Operation, plan_backup
+from holdfast.runner.operation import Operation
 from holdfast.views.terminal import say
 from holdfast.views.text import clean, counted, format_list
 from holdfast.workflows.changes import show_and_perform

@@ -12,6 +12,7 @@ from holdfast.model.restore import RecoveryTarget
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.post_restore import TIMEOUT_S
+from holdfast.runner.restore_plan import find_recovery_targets
 from holdfast.runner.restored_applications import RestoredApplications, find_applications
 from holdfast.views.terminal import say
 
@@ -60,7 +61,7 @@ def released_on_failure(
 
     async def has_former_data() -> bool:
         readings = await cluster.observe(cluster.design.members_of(applications.database))
-        newest, *_ = await cluster.find_recovery_targets(applications.database, requested_target, readings)
+        newest, *_ = await find_recovery_targets(cluster, applications.database, requested_target, readings)
         return newest.restore_started_at in (None, finished_restore and finished_restore.restore_started_at)
 
     async def release() -> None:

@@ -42,9 +42,9 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.transition import read_layout
 from holdfast.views.description.move import move_plan
+from holdfast.views.markdown import wrap_blocks
 from holdfast.views.moving import arrival_lines, describe_dump_contents
 from holdfast.views.progress import show_transfer
-from holdfast.views.report.markdown import wrap_blocks
 from holdfast.views.terminal import confirm, on_interrupt, say, show, show_plain
 from holdfast.views.text import counted, format_list
 from holdfast.workflows.changes import apply_plan

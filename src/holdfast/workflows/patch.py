@@ -19,7 +19,8 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import observe, run_on_hosts
-from holdfast.runner.operation import Operation, Patch
+from holdfast.runner.operation import Operation
+from holdfast.runner.patching import Patch
 from holdfast.runner.plan import redact_secrets
 from holdfast.views.changes import step_lines
 from holdfast.views.terminal import say, show
@@ -142,7 +143,7 @@ async def _plan_patches(
         if unknown_names := sorted(set(options.package_names).intersection(*absent_by_host)):
             raise UsageError(f"no host has a package called {', '.join(unknown_names)}; nothing was changed")
         return patching.plan_patch_steps(
-            cluster.design, updates_by_host, await observe(cluster.design, fleet), patch_order
+            cluster.design, updates_by_host, await observe(cluster.design, fleet), patch_order, cluster.connect
         )
 
 

@@ -19,9 +19,9 @@ from holdfast.model.task import Task
 from holdfast.moving.folders import find_upload_folders
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import (
-    NO_BACKUPS,
-    Operation,
+from holdfast.runner.operation import NO_BACKUPS, Operation
+from holdfast.runner.restore_plan import (
+    find_recovery_targets,
     plan_file_restore,
     plan_partial_restore,
     plan_restore,
@@ -114,7 +114,7 @@ def _restore_database_layer(cluster: Cluster, options: RestoreOptions, yes: bool
     source_repositories = _find_repositories(cluster, options, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
     # The last target is the requested one. If an earlier restore was interrupted, its target comes first.
-    targets = asyncio.run(cluster.find_recovery_targets(engine, options.target_spec, readings))
+    targets = asyncio.run(find_recovery_targets(cluster, engine, options.target_spec, readings))
     for warning in restore_warnings(targets[-1].at, source_repositories):
         say(warning)
     if options.as_copy:

@@ -26,11 +26,13 @@ from holdfast.model.staging import STAGING_PREFIX, Staging
 from holdfast.moving import promotion
 from holdfast.moving.promotion import Change, Listing
 from holdfast.runner.agent import run_data_command
+from holdfast.runner.backup_plan import pick_least_busy_host
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.mail import Relays, relay_hosts
-from holdfast.runner.operation import Operation, build_dump_commands, pick_least_busy_host
+from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
+from holdfast.runner.restore_plan import build_dump_commands, find_recovery_targets
 from holdfast.runner.transition import read_layout
 from holdfast.views.changes import plan_lines, step_lines
 from holdfast.views.staging import change_lines
@@ -158,7 +160,7 @@ def _choose_host_and_dump_command(cluster: Cluster, layer: Layer) -> tuple[str, 
         # A thorough listing makes the leader archive its newest WAL or binlog first.
         repositories = asyncio.run(cluster.backups(thorough=True))
         refuse_target_outside_backups(LATEST, [repo for repo in repositories if repo.database == database_layer])
-        target = asyncio.run(cluster.find_recovery_targets(engine, LATEST, readings))[-1]
+        target = asyncio.run(find_recovery_targets(cluster, engine, LATEST, readings))[-1]
         refuse_unfinished_restore(target)
         dump_commands = build_dump_commands(design, engine, target, binding.need.account)
         dump_argv_by_host = {host: argv for host, argv in dump_commands.items() if host in layer.hosts}

@@ -1,14 +1,16 @@
 """Move a layer's leader to another host."""
 
 import asyncio
+from collections.abc import Mapping
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import members_in_roles
+from holdfast.runner.gate import members_in_roles, refuse_unknown_leader
 from holdfast.runner.lock import locked
-from holdfast.runner.operation import Operation, make_switchover_operation, switchover_command
+from holdfast.runner.operation import Operation
 from holdfast.views.terminal import say
 from holdfast.workflows.changes import show_and_perform
 from holdfast.workflows.clusters import site_in_charge
@@ -63,3 +65,25 @@ def _find_switchover_component(design: Design, layer: str) -> str:
             f"layer {layer} has no leader that can be switched over; layers with one: {', '.join(switchable_layers)}"
         )
     return component
+
+
+def make_switchover_operation(
+    design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]
+) -> Operation:
+    """Return the operation that moves a component's leadership to ``to_host``, or to any host if ``to_host`` is "".
+
+    The operation has no steps if ``to_host`` is already the leader. Raises RunError if there is no leader.
+    """
+    engine = design.components[component]
+    refuse_unknown_leader(readings, engine.leading.roles)
+    leaders = members_in_roles(readings, engine.leading.roles)
+    if engine.leading.switchover is None or not leaders:
+        raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
+    context = design.contexts[leaders[0]]
+    steps = () if context.host.name == to_host else (engine.leading.switchover(context, to_host),)
+    return Operation(switchover_command(context.layer.name, to_host), steps)
+
+
+def switchover_command(layer: str, to_host: str) -> str:
+    """Return the command line that identifies a switchover, so that a later run can resume it."""
+    return f"switchover --layer {layer}" + (f" --to {to_host}" if to_host else "")

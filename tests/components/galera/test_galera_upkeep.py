@@ -30,7 +30,7 @@ from holdfast.model.parameters import Scalar
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.model.task import Task
-from holdfast.runner import operation
+from holdfast.runner.backup_plan import plan_backup
 from holdfast.runner.diagnosis import diagnose
 from tests.support import project
 from tests.support.cluster_files import build_spec
@@ -241,7 +241,7 @@ def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_the
     (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([describe_repository("b", [], "")])))
     assert found.database == "sitedb"
     assert [task.member.host for task in back_up(contexts, datetime.now(UTC))] == ["b"]
-    steps = operation.plan_backup(
+    steps = plan_backup(
         design, datetime.now(UTC), frozenset(), leaders=frozenset(design.members_of("sitedb")[1:2])
     ).steps
     assert [each.member for each in steps if isinstance(each, Task)] == [contexts[0].member], "not on the writer"

@@ -53,7 +53,7 @@ def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:
         "c": PendingUpdates(last_turn=Turn("first", 1, Phase.FAILED)),
         "d": PendingUpdates(),
     }
-    found = plan_patch_steps(made, pending, readings, PatchOrder("second"))
+    found = plan_patch_steps(made, pending, readings, PatchOrder("second"), connect=None)
     assert [(each.host, bool(each.interruption)) for each in found] == [("c", False), ("b", False), ("a", True)]
     assert found[-1].order == PatchOrder("first", ("libssl3t64=2",))
 

@@ -24,14 +24,10 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.site_state import Term
 from holdfast.model.task import Task
+from holdfast.runner.backup_plan import plan_restore_tests
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import (
-    Operation,
-    plan_restore,
-    plan_restore_tests,
-    plan_restored_copy,
-    refuse_changed_leader,
-)
+from holdfast.runner.operation import Operation
+from holdfast.runner.restore_plan import plan_restore, plan_restored_copy, refuse_changed_leader
 from holdfast.workflows.restore import refuse_irreversible, refuse_target_outside_backups
 from tests.support.cluster_files import build_design
 from tests.support.databases import Keys, facts

@@ -7,7 +7,7 @@ from functools import cache
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory, RegisterHistory
-from holdfast.drills.record import Verdict
+from holdfast.model.verdict import Verdict
 from tests.support import brute_force, histories
 from tests.support.effort import tries
 

@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.drills.check.files import CHANGED_TEXT, ORIGINAL_TEXT, FileChange, FileHistory, Listing, check_files
-from holdfast.drills.record import Verdict
+from holdfast.model.verdict import Verdict
 
 CHANGES = (FileChange("shortened", CHANGED_TEXT, 10.0), FileChange("deleted", None, 10.0))
 

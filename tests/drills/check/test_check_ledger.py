@@ -9,7 +9,8 @@ from hypothesis import strategies as some
 
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.values import REPLICA, LedgerHistory
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
+from holdfast.model.verdict import Verdict
 from tests.support import histories
 from tests.support.effort import tries
 from tests.support.histories import DOUBT, FAIL, ledger, read, write

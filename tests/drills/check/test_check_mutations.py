@@ -21,7 +21,7 @@ from holdfast.drills.check.values import (
     SetRead,
 )
 from holdfast.drills.history import Outcome, Request
-from holdfast.drills.record import Verdict
+from holdfast.model.verdict import Verdict
 from tests.support import histories
 from tests.support.effort import tries
 from tests.support.histories import DOUBT, FAIL, OK, REPLICA_LAG_S

@@ -22,7 +22,8 @@ from holdfast.drills.check.values import (
 )
 from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.history import Outcome
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
+from holdfast.model.verdict import Verdict
 from tests.support import histories
 from tests.support.histories import DOUBT, FAIL, OK, write
 

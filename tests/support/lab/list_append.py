@@ -18,7 +18,7 @@ from holdfast.drills.clients.sessions import Result
 from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, create_tables, read_all_members
 from holdfast.drills.connections import HostConnections
 from holdfast.drills.history import Outcome, RequestKind
-from holdfast.drills.record import Verdict
+from holdfast.model.verdict import Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import RefusedError
 from holdfast.wire.sql import SqlSession

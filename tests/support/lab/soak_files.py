@@ -4,11 +4,10 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from holdfast.design.lab_copy import HEADING
 from holdfast.design.planning.first_file import spec_of
 from holdfast.lab.plan import Topology
 from holdfast.lab.topology import ENDPOINT
-from holdfast.model.spec import Spec
+from holdfast.model.spec import LAB_COPY_HEADING, Spec
 from scripts.soak.features import Runtime
 from scripts.soak.till_source import till_options
 
@@ -65,7 +64,7 @@ class SoakFile:
             *(f"  {name}: {json.dumps(each)}" for name, each in self._layers().items()),
             f"  backup: {{to: [{beside}{place}]}}" if place else "  backup: {}",
         ]
-        return HEADING + "\n".join([*lines, ""])
+        return LAB_COPY_HEADING + "\n".join([*lines, ""])
 
     def _hosts(self) -> dict[str, dict[str, str]]:
         hosts = {

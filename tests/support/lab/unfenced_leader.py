@@ -19,9 +19,10 @@ from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
 from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.history import Outcome
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
 from holdfast.model.fault import Injection, Targets
 from holdfast.model.probes import Output
+from holdfast.model.verdict import Verdict
 from tests.support.histories import write
 from tests.support.lab.cluster import LabCluster
 

@@ -17,13 +17,13 @@ from typing import Any
 from holdfast.components.databases import choose_first_restore_host
 from holdfast.components.galera.names import own_names
 from holdfast.components.galera.spec import is_arbitrator
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 # `HOLD_TIMEOUT_S` must be longer than the limit for stopping a member (`STOP_TIMEOUT_S` in `service/restore.py`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0

@@ -3,8 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.model.probes import Answer, Reading, State
-from holdfast.model.updates import NEXT_PATCH_FACT
+from holdfast.model.probes import NEXT_PATCH_FACT, Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAY_S = 86400

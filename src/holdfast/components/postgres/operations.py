@@ -24,13 +24,13 @@ from holdfast.components.databases import choose_first_restore_host
 from holdfast.components.postgres.names import own_names
 from holdfast.components.postgres.service.limits import STANDBY_LIMITS
 from holdfast.components.postgres.service.pinned import AS_POSTGRES
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task, until_role_left
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 # Longer than the time that `service/restore.py` gives a member to stop (`STOP_TIMEOUT_S`).
 HOLD_TIMEOUT_S = 900.0

@@ -18,7 +18,6 @@ from holdfast.components.restic.spec import (
 from holdfast.components.restic.state import STATE_REPOSITORY
 from holdfast.components.restic.storage import storage_settings
 from holdfast.model.backup import KEY_NOT_ROTATED_REASON
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.first_layers import distinguishing_name, port_slot
 from holdfast.model.history import History
@@ -29,6 +28,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions, Repository, offsite_folder_of, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import FileRestoreTerms, KeptFilesTerms, SharedFolderTerms, StoreTerms, Terms
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"

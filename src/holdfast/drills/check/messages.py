@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
+from holdfast.model.verdict import Verdict
 
 MAX_EXAMPLES = 5
 """The number of violations listed as examples. The message still counts all of them."""

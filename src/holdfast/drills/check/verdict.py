@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 
 from holdfast.drills.check.messages import abbreviate
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.record import CheckResult
+from holdfast.model.verdict import Verdict
 
 
 def overall_verdict(

@@ -7,8 +7,8 @@ from holdfast.design.planning.proposal import Proposal
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.views.description.situations import describe_server_failure, list_situations
 from holdfast.views.description.subject import Subject
+from holdfast.views.markdown import bullets, escape_markdown, escape_prose, table, wrap_blocks
 from holdfast.views.proposal import describe_answers, describe_plan, describe_recommendation, list_alternatives
-from holdfast.views.report.markdown import bullets, escape_markdown, escape_prose, table, wrap_blocks
 from holdfast.views.text import capitalize_first, unique
 
 ALTERNATIVE_COLUMNS = (

@@ -11,7 +11,7 @@ from holdfast.model.progress import format_decimal_size
 from holdfast.model.spec import ApplicationOptions
 from holdfast.model.sql import SqlTerms
 from holdfast.moving.plan import SWITCH_S, Move, Transfer, estimate_outage_s
-from holdfast.views.report.markdown import bullets
+from holdfast.views.markdown import bullets
 from holdfast.views.text import join_names
 
 DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the other files"

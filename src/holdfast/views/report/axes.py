@@ -5,9 +5,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord
-from holdfast.views.picture_layout import Box
 from holdfast.views.report.outcomes import format_offset
-from holdfast.views.svg_elements import group, path, rect, tag, text, xml
+from holdfast.views.svg_elements import Box, group, path, rect, tag, text, xml
 
 WIDTH = 1000.0
 # The x coordinates of the two ends of the time axis.

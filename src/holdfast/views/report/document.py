@@ -6,7 +6,7 @@ from itertools import pairwise
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
-from holdfast.drills.record import Verdict
+from holdfast.model.verdict import Verdict
 from holdfast.views.picture_palette import SYMBOL_PATHS
 from holdfast.views.report.style import STATE_BY_VERDICT, css
 from holdfast.views.svg_elements import tag, xml

@@ -3,7 +3,8 @@
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
 
-from holdfast.drills.record import DrillRecord, Proof, Verdict, worst
+from holdfast.drills.record import DrillRecord, Proof, worst
+from holdfast.model.verdict import Verdict
 from holdfast.views.report import latency, markdown, timeline
 from holdfast.views.report.document import banner, html_document, markdown_to_html, verdict_icon
 from holdfast.views.report.outcomes import headline

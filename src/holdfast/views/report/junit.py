@@ -8,7 +8,8 @@ reported as skipped.
 from collections.abc import Iterable, Mapping
 from xml.etree import ElementTree
 
-from holdfast.drills.record import DrillRecord, Proof, Verdict
+from holdfast.drills.record import DrillRecord, Proof
+from holdfast.model.verdict import Verdict
 from holdfast.views.report.outcomes import (
     count_verdicts,
     describe_loss,

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord, LatencyPoint
 from holdfast.model.grouping import group_by_key
+from holdfast.views.markdown import table
 from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, fault_bands, legend_icon, plot_svg, time_axis
-from holdfast.views.report.markdown import table
 from holdfast.views.report.outcomes import format_count, format_duration, format_offset
 from holdfast.views.svg_elements import path, text
 

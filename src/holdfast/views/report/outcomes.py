@@ -10,18 +10,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from holdfast.drills.history import without_application
-from holdfast.drills.record import (
-    WORST_FIRST,
-    DrillRecord,
-    InjectedFault,
-    Moment,
-    PathStatistics,
-    Promise,
-    Proof,
-    Verdict,
-)
+from holdfast.drills.record import WORST_FIRST, DrillRecord, InjectedFault, Moment, PathStatistics, Promise, Proof
 from holdfast.drills.statistics import format_seconds, round_up
 from holdfast.model.grouping import group_by_key
+from holdfast.model.verdict import Verdict
 from holdfast.views.text import counted, format_list, format_timestamp, unique
 
 _SECONDS_PER_UNIT: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}

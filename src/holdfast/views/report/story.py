@@ -10,8 +10,9 @@ from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.drill import PAUSE_MAX_S, DrillError
 from holdfast.drills.history import History, RequestKind, requests_of_kind
 from holdfast.drills.raw_data import DrillRun
-from holdfast.drills.record import CheckResult, PathStatistics, Verdict
+from holdfast.drills.record import CheckResult, PathStatistics
 from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_statistics, success_times
+from holdfast.model.verdict import Verdict
 
 # The shop has recovered if it took orders steadily for this long, just before power was restored. "Steadily" means
 # that no pause between two successful orders was longer than PAUSE_MAX_S.

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from holdfast.drills.record import Verdict
 from holdfast.model.probes import State
+from holdfast.model.verdict import Verdict
 from holdfast.views.picture_palette import DARK, LIGHT, Theme
 
 STATE_BY_VERDICT: Mapping[Verdict, State] = {

@@ -16,9 +16,9 @@ from holdfast.drills.record import (
     PathStatistics,
     Promise,
     Proof,
-    Verdict,
     worst,
 )
+from holdfast.model.verdict import Verdict
 from holdfast.views.page import BLANK, Line, as_page, columns, heading_row, make_line
 from holdfast.views.report.outcomes import (
     count_lost_writes,

@@ -12,7 +12,6 @@ from statistics import median
 
 from holdfast.drills.record import DrillRecord, InjectedFault, Moment, PathStatistics
 from holdfast.drills.statistics import Gap
-from holdfast.views.picture_layout import Box
 from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, fault_bands, legend_icon, plot_svg, time_axis
 from holdfast.views.report.outcomes import (
     describe_moment,
@@ -21,7 +20,7 @@ from holdfast.views.report.outcomes import (
     format_offset,
     moments_of_kind,
 )
-from holdfast.views.svg_elements import group, path, rect, tag, text, truncate
+from holdfast.views.svg_elements import Box, group, path, rect, tag, text, truncate
 from holdfast.views.text import format_list
 
 # All lengths are in pixels.

@@ -23,7 +23,8 @@ from holdfast.host import commands, files, locks, records
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
+from holdfast.model.backup_schedule import DAY_S, SKEW_S, is_backup_due, retry_at
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
 from .catalog import CatalogEntry, LocalBinlog, find_archive_position, find_gaps, has_gap_after, restorable_until

@@ -18,7 +18,7 @@ from hashlib import sha256
 
 from holdfast.host import disks
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .accounts import grant_patterns
 from .facts import DATA, USER, GaleraFacts, read_facts

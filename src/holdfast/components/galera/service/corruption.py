@@ -13,7 +13,7 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .facts import DAMAGE_FILE, DATA, HINTS
 from .session import TRANSIENT_ERRORS, Session, SqlError, identifier

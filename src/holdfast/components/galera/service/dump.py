@@ -9,7 +9,7 @@ from contextlib import redirect_stdout
 
 from holdfast.host import commands, records
 from holdfast.host.restored_copies import begin_dump
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .catalog import choose_base_backup
 from .facts import COPIES, GaleraFacts, read_facts_as_root

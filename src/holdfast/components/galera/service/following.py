@@ -13,9 +13,9 @@ from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.dump import DumpError
 from holdfast.model.live_import import Examination, Fence, FollowJob, FollowState, Shell
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from . import source_changes, source_check, source_replica
 from .accounts import grant_patterns

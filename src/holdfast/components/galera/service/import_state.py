@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from holdfast.host import records
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .session import MISSING_OBJECT_ERRORS, Session, SqlError, quoted
 

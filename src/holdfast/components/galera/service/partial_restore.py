@@ -10,7 +10,7 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .archive_progress import update_progress
 from .binlog_files import LOADING_TABLE

@@ -10,7 +10,7 @@ from pathlib import Path
 from holdfast.host import commands, files
 from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .accounts import REPLICATION_ACCOUNT
 from .facts import LARGE_PACKETS, SITE_CONNECTION, SMALL_TRANSACTIONS, SOCKET, GaleraFacts

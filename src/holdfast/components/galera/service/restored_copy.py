@@ -14,7 +14,8 @@ from holdfast.host import records
 from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import RestoredCopy
 from holdfast.host.waiting import polls, wait_until
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, format_utc_second
+from holdfast.model.backup_schedule import format_utc_second
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .archive_progress import FOLDER, update_progress
 from .catalog import CatalogEntry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until

@@ -12,8 +12,8 @@ from dataclasses import replace
 from holdfast.components.galera.dump_tables import ROW_ID_COLUMN
 from holdfast.components.galera.import_checks import ImportSource, find_refusals, format_names
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.live_import import Command, Examination, FollowJob, Shell, SourceChange, Trap
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .accounts import REPLICATION_ACCOUNT
 from .layer_names import DOMAINS_PER_SITE

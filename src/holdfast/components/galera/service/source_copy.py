@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from holdfast.components.galera.dump_rules import translate_definition
 from holdfast.components.galera.dump_tables import ROW_ID_COLUMN
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.live_import import FollowJob
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .session import Session, identifier, quoted
 from .source_changes import import_name

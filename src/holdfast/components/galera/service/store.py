@@ -14,7 +14,7 @@ from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import run
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .catalog import CatalogEntry, entry_from_stream
 from .facts import NAMES, GaleraFacts

@@ -10,7 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .session import MISSING_OBJECT_ERRORS, Session, SqlError, identifier, quoted
 

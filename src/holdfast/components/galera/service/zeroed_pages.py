@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .corruption import PAGE_BYTES
 from .session import Session, SqlError

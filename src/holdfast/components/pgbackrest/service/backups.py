@@ -15,18 +15,9 @@ from tempfile import NamedTemporaryFile
 from holdfast.host import disks, locks, records
 from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
-from holdfast.model.backup_schedule import (
-    DATA_TIMEOUT_S,
-    DAY_S,
-    SKEW_S,
-    WEEK_S,
-    is_backup_due,
-    is_due,
-    retention_start,
-    retry_at,
-)
+from holdfast.model.backup_schedule import DAY_S, SKEW_S, WEEK_S, is_backup_due, is_due, retention_start, retry_at
 from holdfast.model.stored_keys import stored_keys
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DATA_TIMEOUT_S, DISK_NEARLY_FULL_PERCENT
 
 from .cluster_state import upload_state
 from .engine import (

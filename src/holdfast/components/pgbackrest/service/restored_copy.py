@@ -6,8 +6,8 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.restored_copies import RestoredCopy, begin_dump, run
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .engine import CONFIG_FOLDER, DATABASE_CONFIG, SPOOL, read_config
 from .listing import list_repositories

@@ -31,7 +31,7 @@ import sys
 from pathlib import Path
 
 from holdfast.host import locks, records
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .backups import start_upkeep, stop_upkeep, verify_if_due
 from .cluster_state import upload_state

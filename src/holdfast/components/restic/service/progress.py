@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import files, locks, records
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"

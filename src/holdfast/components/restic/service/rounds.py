@@ -14,7 +14,8 @@ from dataclasses import dataclass, field
 from holdfast.host import locks
 from holdfast.host.errors import HostError
 from holdfast.host.peers import run_in_background
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, HOUR_S, is_due
+from holdfast.model.backup_schedule import HOUR_S, is_due
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 from .backups import back_up_to, count_backed_up_files, find_oversized_file, prepare_all
 from .inventory import list_file_backups

@@ -29,8 +29,8 @@ from holdfast.host.errors import HostError
 from holdfast.host.packing import retry_on_deleted_files
 from holdfast.host.peers import accepts_connections
 from holdfast.host.waiting import holds_within
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
+from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
 # `send` encodes this many bytes in each line of its output.
