@@ -72,6 +72,9 @@ nav:
           - Import a PostgreSQL database: how-to/move-in-postgres.md
           - Certificates: how-to/certificates.md
           - Mail: how-to/mail.md
+          - PostgreSQL: how-to/postgresql.md
+          - MariaDB: how-to/mariadb.md
+          - Caches: how-to/caches.md
           - PostgreSQL extensions: how-to/extensions.md
           - The sample shop: examples/shop/README.md
       - Go live: how-to/go-live.md
@@ -107,6 +110,7 @@ nav:
       - Durability: explanation/durability.md
       - Which database: explanation/which-database.md
       - Load balancing: explanation/edge-balancing.md
+      - Shared files: explanation/shared-files.md
       - Full and failing disks: explanation/disks.md
       - How engines are sized: explanation/sizing.md
       - Security: explanation/security.md
@@ -119,6 +123,7 @@ nav:
       - reference/answers.md
       - reference/databases.md
       - reference/faults.md
+      - reference/hardware.md
       - glossary.md
       - All components: reference/components.md
       - Components:
@@ -164,4 +169,4 @@ nav:
 # The home page shows what the README shows, and CONTRIBUTING.md links to the rest.
 not_in_nav: |
   overview.md
-  how-to/soak.md
+  scripts/soak/README.md

@@ -113,7 +113,7 @@ def _common_rows() -> tuple[str, ...]:
 
 def _file_option() -> str:
     without = (f"`{words}`" for words, command in verbs().items() if not _takes(command, "--file"))
-    return f"All commands take `--file`, except {', '.join(without)}. Each command names the other common options that it takes."
+    return f"All commands take `--file`, except {', '.join(without)}. The others are named where they apply."
 
 
 def _takes(command: Command, option: str) -> bool:
