@@ -31,7 +31,7 @@ def alerts() -> dict[str, Alert]:
 
 def written() -> dict[str, str]:
     """Return the sections of every component's alerts.md, with links that work from the reference page."""
-    texts = (path.read_text().replace("../../../../docs/", "../") for path in project.COMPONENTS.glob("*/alerts.md"))
+    texts = (path.read_text().replace("../../../../docs/", "../") for path in project.in_components("alerts.md"))
     return dict(each.strip().split("\n\n", 1) for text in texts for each in text.split("\n## ")[1:])
 
 

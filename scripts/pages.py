@@ -194,7 +194,7 @@ def components_page() -> str:
 
 
 def _component_item(component: Component) -> str:
-    readme = project.COMPONENTS / component.name / "README.md"
+    readme = project.COMPONENTS[component.name] / "README.md"
     purpose = readme.read_text().partition("\n")[0].partition(": ")[2]
     return _item(f"[{component.name}](../../{project.name(readme)}): {purpose}")
 

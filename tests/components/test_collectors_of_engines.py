@@ -103,7 +103,7 @@ def test_the_holder_has_the_address_unless_it_only_keeps_it_for_a_provider(tmp_p
 
 def test_the_firewall_reports_its_markers() -> None:
     probe = probes("firewall")["table"]
-    healthy = json.loads((COMPONENTS / "firewall/samples/table-healthy.json").read_text())
+    healthy = json.loads((COMPONENTS["firewall"] / "samples/table-healthy.json").read_text())
     marker = probe.collect.options["listings"]["reloaded"]
     assert "at 2026-12-23 04:25 UTC" in probe.read(healthy | {"reloaded": {marker: healthy["now"] - 60}}).warning
     assert not probe.read(healthy | {"reloaded": {marker: healthy["now"] - 86400}}).warnings

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast import catalog
 from holdfast.components import registry
 from holdfast.design.render import describe_part
 from holdfast.host.probe_runner import load_function
@@ -32,7 +33,7 @@ UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
 
 def test_no_command_of_root_keeps_the_environment_of_a_service() -> None:
     bare = re.compile(r"^Exec\w+=[-@:]*\+", re.MULTILINE)
-    found = [each.name for each in project.COMPONENTS.glob("*/templates/*.j2") if bare.search(each.read_text())]
+    found = [each.name for each in project.in_components("templates/*.j2") if bare.search(each.read_text())]
     assert found == [], "write {{ as_root }}"
 
 
@@ -135,22 +136,22 @@ def rendered(component: str) -> dict[str, str]:
 
 def programs(component: str) -> dict[str, str]:
     """Text → name of what a component ships as it is: a golden copy would show nothing that the file does not."""
-    folder = project.COMPONENTS / component
+    folder = project.COMPONENTS[component]
     # A template that takes no values is a program like any other.
     kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
     own = (path for kind in kinds for path in sorted(folder.glob(kind)))
-    package = f"holdfast.components.{component}"
+    package = catalog.COMPONENTS[component]
     shipped = {path: program_source(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
     return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()}
 
 
 def golden(component: str) -> dict[str, str]:
-    folder = project.COMPONENTS / component / "golden"
+    folder = project.COMPONENTS[component] / "golden"
     return {path.relative_to(folder).as_posix(): path.read_text() for path in folder.rglob("*") if path.is_file()}
 
 
 def rewrite(component: str, files: dict[str, str]) -> None:
-    folder = project.COMPONENTS / component / "golden"
+    folder = project.COMPONENTS[component] / "golden"
     for name in golden(component).keys() - files.keys():
         (folder / name).unlink()
     for name, text in files.items():

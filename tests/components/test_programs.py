@@ -1,6 +1,7 @@
 """The program for servers is complete, and a daemon restarts only when its own code changes."""
 
 import ast
+import inspect
 import io
 import json
 import re
@@ -11,8 +12,10 @@ from pathlib import Path
 
 import pytest
 
+from holdfast import catalog
 from holdfast.components import registry
 from holdfast.host import node
+from holdfast.host.probe_runner import load_function
 from holdfast.model import programs
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Program
@@ -71,6 +74,21 @@ def test_launchers_and_units_name_subcommands_that_exist(component: str) -> None
             assert node.find_module(name, arguments[0]) or node.find_module(name, "__main__"), (name, arguments)
         else:
             assert re.search(rf"^  {name}\b", node.format_subcommands(), re.MULTILINE)
+
+
+def test_the_catalog_lists_every_component_under_its_own_name():
+    assert {path.parent for path in project.SRC.glob("**/golden")} == set(project.COMPONENTS.values())
+    assert [component.name for component in registry().values()] == sorted(catalog.COMPONENTS)
+
+
+@pytest.mark.parametrize("line", (project.DATA / "probes-1.1.txt").read_text().splitlines()[1:])
+def test_the_program_runs_the_probes_that_1_1_wrote_to_a_server(line):
+    name, *options = line.split()
+    function = load_function({"function": name, "options": {}}).func
+    assert function.__module__ in module_names()
+    assert catalog.locate_module(name.partition(":")[0]) in module_names()
+    is_reader = ".service." not in name and "collectors:" not in name
+    inspect.signature(function).bind(*["answer"] * is_reader, **dict.fromkeys(options))
 
 
 def list_tokens(source: str) -> list[tokenize.TokenInfo]:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from holdfast import catalog
 from holdfast.components.base.service import reserve
 from holdfast.components.pki.service import renew
 from holdfast.components.postgres.service import restored_copy
@@ -57,7 +58,7 @@ def test_a_probe_reads_a_note_through_no_link(own: Path, engine: str) -> None:
         "postgres": {"url": "", "paths": {"hold": str(note)}, "psql_argv": [], "query": ""},
         "pgbackrest": {"databases": {}, "standby_file": "", "state": {"documents": {"last_run": str(note)}}},
     }
-    collector = own_collector(f"holdfast.components.{engine}", **options[engine])
+    collector = own_collector(catalog.COMPONENTS[engine], **options[engine])
     own.chmod(0o777)
     note.write_text('{"text": "its own words"}')
     assert "its own words" in str(collect(collector))

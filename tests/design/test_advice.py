@@ -12,7 +12,7 @@ from tests.support.project import COMPONENTS
 
 
 def sample(component: str, name: str) -> Answer:
-    path: Path = COMPONENTS / component / "samples" / f"{name}.json"
+    path: Path = COMPONENTS[component] / "samples" / f"{name}.json"
     return dict(json.loads(path.read_text()))
 
 

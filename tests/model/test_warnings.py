@@ -13,7 +13,7 @@ from holdfast.model.warnings import Code, by_code
 from tests.support import project
 from tests.support.layouts import home
 
-SOURCES = {path: path.read_text() for path in sorted(project.COMPONENTS.parent.rglob("*.py"))}
+SOURCES = {path: path.read_text() for path in sorted(project.SRC.rglob("*.py"))}
 SEARCHES = {"startswith", "endswith", "find", "index", "count", "search", "match", "fullmatch", "findall"}
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import holdfast.components
+from holdfast import catalog
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
@@ -220,6 +221,7 @@ def motd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
     monkeypatch.setattr(holdfast.components, "__path__", [*holdfast.components.__path__, str(tmp_path)])
+    monkeypatch.setitem(catalog.COMPONENTS, "motd", "holdfast.components.motd")
     importlib.invalidate_caches()
     yield tmp_path / "motd"
     for name in [each for each in sys.modules if each.startswith("holdfast.components.motd")]:
@@ -229,7 +231,7 @@ def motd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def test_the_component_of_the_contributing_page_works(motd: Path) -> None:
     known = holdfast.components.registry.__wrapped__()
-    assert set(known) == {*registry(), "motd"}, "a folder is all it takes"
+    assert "motd" in known, "a folder and its line in the catalog are all it takes"
     made = make_design(load(EXAMPLE), known)
     assert render_design(made)["a/etc/motd.d/holdfast"].startswith("a (10.77.0.11, zone rack1) of cluster shop.\n")
     (probe,) = known["motd"].probes(made.contexts[Member("motd", "a")])

@@ -46,7 +46,7 @@ def templates() -> Scripts:
     for value in (Given, Absent):
         jinja = Environment(undefined=value, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True)
         jinja.filters["sh"] = str
-        for path in sorted(project.COMPONENTS.glob("*/templates/*.sh.j2")):
+        for path in sorted(project.in_components("templates/*.sh.j2")):
             jinja.loader = FileSystemLoader(path.parent)
             # A stand-in cannot know into how many names a loop unpacks it.
             source = re.sub(r"\{% for (\w+), \w+ in", r"{% for \1 in", path.read_text())
@@ -56,7 +56,7 @@ def templates() -> Scripts:
 def files() -> Scripts:
     """Yield the golden files, scripts and examples that are shell."""
     for folder in (
-        *project.COMPONENTS.glob("*/golden"),
+        *project.in_components("golden"),
         *(project.ROOT / each for each in (".ci", "scripts", "examples")),
     ):
         for path in filter(Path.is_file, sorted(folder.rglob("*"))):

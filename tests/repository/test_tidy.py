@@ -144,7 +144,7 @@ def test_no_component_imports_another() -> None:
 
 @cache
 def component_names() -> frozenset[str]:
-    return frozenset(path.name for path in project.COMPONENTS.iterdir() if (path / "__init__.py").exists())
+    return frozenset(project.COMPONENTS)
 
 
 def is_program(path: Path) -> bool:
@@ -229,12 +229,12 @@ def test_every_public_thing_is_explained() -> None:
 
 
 def samples(component: str) -> list[Path]:
-    return sorted((project.COMPONENTS / component / "samples").glob("*.json"))
+    return sorted((project.COMPONENTS[component] / "samples").glob("*.json"))
 
 
 @pytest.mark.parametrize("component", sorted(component_names()))
 def test_a_component_is_complete(component: str) -> None:
-    folder = project.COMPONENTS / component
+    folder = project.COMPONENTS[component]
     states = {json.loads(path.read_text())["expect"]["state"] for path in samples(component)}
     missing = [] if (folder / "README.md").exists() else ["README.md: what it composes, why so, how it fails"]
     missing += (
@@ -248,17 +248,15 @@ def test_a_component_is_complete(component: str) -> None:
 @pytest.mark.parametrize("component", sorted(component_names()))
 def test_golden_files_hold_no_python(component: str) -> None:
     """scripts/setup and packagers compile every ``.py`` below src, and what they write there is no golden file."""
-    found = [project.name(path) for path in (project.COMPONENTS / component / "golden").glob("**/*.py")]
+    found = [project.name(path) for path in (project.COMPONENTS[component] / "golden").glob("**/*.py")]
     must_be_empty(found, "a program belongs into service/, where it is shipped as it is")
 
 
 def test_templates_hold_no_python() -> None:
     found = [
-        project.name(path)
-        for path in project.COMPONENTS.glob("*/templates/*")
-        if "python3\n" in path.read_text()[:40]
+        project.name(path) for path in project.in_components("templates/*") if "python3\n" in path.read_text()[:40]
     ]
-    found += [project.name(path) for path in project.COMPONENTS.glob("*/templates/*.py.j2")]
+    found += [project.name(path) for path in project.in_components("templates/*.py.j2")]
     must_be_empty(
         found, "a program is a module in service/, with types and tests; what it must know is a file of facts"
     )

@@ -104,7 +104,7 @@ def test_a_layer_without_data_names_those_that_can_be_rebuilt(design: Design) ->
 @pytest.mark.parametrize(("is_alone", "state"), [(False, State.DEGRADED), (True, State.OK)])
 def test_no_gate_waits_for_a_corrupt_member_that_cannot_be_rebuilt(is_alone: bool, state: State) -> None:
     def read_sample(engine: str, name: str) -> Any:
-        return json.loads((COMPONENTS / engine / "samples" / f"{name}.json").read_text())
+        return json.loads((COMPONENTS[engine] / "samples" / f"{name}.json").read_text())
 
     writer = json.loads(read_sample("galera", "member-writer")["body"]) | {"corrupt": "a bad page"}
     for reading in (

@@ -7,6 +7,7 @@ from ipaddress import IPv4Network
 from types import MappingProxyType
 from typing import Any
 
+from holdfast import catalog
 from holdfast.components import registry
 from holdfast.components.postgres.service.dcs import Dcs
 from holdfast.components.postgres.service.facts import MemberFacts
@@ -89,7 +90,7 @@ def apart(names: str) -> dict[str, str]:
 
 def script(component: str, name: str) -> dict[str, Any]:
     """The names of a program for servers, loaded anew: a test may put others in their place."""
-    spec = importlib.util.find_spec(f"holdfast.components.{component}.service.{name}")
+    spec = importlib.util.find_spec(f"{catalog.COMPONENTS[component]}.service.{name}")
     assert spec
     assert spec.loader
     module = importlib.util.module_from_spec(spec)

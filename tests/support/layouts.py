@@ -123,7 +123,7 @@ def probes(component: str) -> dict[str, Probe]:
 
 
 def samples(component: str) -> list[Path]:
-    return sorted((project.COMPONENTS / component / "samples").glob("*.json"))
+    return sorted((project.COMPONENTS[component] / "samples").glob("*.json"))
 
 
 def probe_of(sample: Path) -> str:

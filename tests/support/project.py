@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from holdfast import catalog
+
 ROOT = Path(__file__).resolve().parents[2]
 DATA = ROOT / "tests" / "data"
 SRC = ROOT / "src" / "holdfast"
-COMPONENTS = SRC / "components"
+COMPONENTS = {name: SRC.parent / package.replace(".", "/") for name, package in catalog.COMPONENTS.items()}
 PACKAGE = "holdfast"
 # What tools leave behind.
 MADE = {".git", ".venv", ".holdfast", "__pycache__", ".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
@@ -47,6 +49,11 @@ def committed() -> tuple[Path, ...]:
 def ruled() -> tuple[Path, ...]:
     """Return the Python files and scripts that obey the size rules."""
     return tuple(path for path in committed() if name(path).split("/")[0] in RULED and is_program(path))
+
+
+def in_components(pattern: str) -> list[Path]:
+    """Return the files of all components that match a pattern, such as ``templates/*.j2``."""
+    return [path for folder in COMPONENTS.values() for path in sorted(folder.glob(pattern))]
 
 
 def is_program(path: Path) -> bool:

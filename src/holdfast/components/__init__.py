@@ -2,13 +2,12 @@
 
 from functools import cache
 from importlib import import_module
-from pkgutil import iter_modules
 
+from holdfast.catalog import COMPONENTS
 from holdfast.model.contract import Component
 
 
 @cache
 def registry() -> dict[str, Component]:
-    """Return all components by name, sorted. They are discovered from the subfolders."""
-    components = [import_module(f"{__name__}.{info.name}").component for info in iter_modules(__path__) if info.ispkg]
-    return {component.name: component for component in sorted(components, key=lambda component: component.name)}
+    """Return all components by name, sorted."""
+    return {name: import_module(COMPONENTS[name]).component for name in sorted(COMPONENTS)}

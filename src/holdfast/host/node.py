@@ -12,12 +12,15 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.catalog import COMPONENTS
 from holdfast.host.errors import HostError
 
 ROOT = Path(__file__).parents[2]
 # `main` adds this folder to the import path itself, because Python is started without the module `site`. That module
 # is slow, and would also add packages that Debian did not install.
 DEBIAN_PACKAGES = "/usr/lib/python3/dist-packages"
+# The package that has the subcommands of each component.
+SUBCOMMAND_PACKAGES = {"host": "holdfast.host"} | {name: f"{package}.service" for name, package in COMPONENTS.items()}
 # Maps the former name of a module to its current name. The operator's commands still use the former names, because
 # hosts that run version 1.0 know only those.
 FORMER_NAMES = {"handover": "switchover"}
@@ -48,7 +51,7 @@ def main(argv: list[str]) -> None:
 
 def find_module(component: str, module_name: str) -> str:
     """Return the full name of a subcommand's module, or "" if there is no such subcommand."""
-    if not (component.isidentifier() and module_name.isidentifier()):
+    if not (component in SUBCOMMAND_PACKAGES and module_name.isidentifier()):
         return ""
     folder = _service_folder(component)
     try:
@@ -62,7 +65,7 @@ def find_module(component: str, module_name: str) -> str:
 def format_subcommands() -> str:
     """Return one line for each component that has subcommands. Brackets mean that the module is optional."""
     lines = []
-    for component in sorted(("host", *(path.name for path in (ROOT / "holdfast/components").iterdir()))):
+    for component in sorted(SUBCOMMAND_PACKAGES):
         paths = sorted((ROOT / _service_folder(component)).glob("*.py"))
         module_names = [path.stem for path in paths if find_module(component, path.stem)]
         choices = "|".join(name for name in module_names if name != "__main__")
@@ -74,7 +77,7 @@ def format_subcommands() -> str:
 
 
 def _service_folder(component: str) -> str:
-    return "holdfast/host" if component == "host" else f"holdfast/components/{component}/service"
+    return SUBCOMMAND_PACKAGES[component].replace(".", "/")
 
 
 def mark_version_in_use() -> None:

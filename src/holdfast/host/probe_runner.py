@@ -24,6 +24,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any
 
+from holdfast.catalog import locate_module
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 
@@ -158,7 +159,7 @@ def run_probes(
 def load_function(call: Mapping[str, Any]) -> Callable[..., Any]:
     """Import the function that a `Call` names, and bind its options."""
     module, _, name = call["function"].partition(":")
-    return partial(getattr(import_module(module), name), **call["options"])
+    return partial(getattr(import_module(locate_module(module)), name), **call["options"])
 
 
 def _collect(call: Mapping[str, Any]) -> Data:

@@ -18,6 +18,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from holdfast.catalog import COMPONENTS
 from holdfast.model.component import Neighbour
 from holdfast.model.parts import Effect, File, Program, escape_marks
 from holdfast.model.probes import PROBES_FILE, Call, Probe
@@ -30,7 +31,14 @@ DIGESTS_FOLDER = f"{LIBRARY}/digests"
 
 _SOURCE_ROOT = Path(__file__).parents[2]
 # The program consists of these modules and of their imports.
-_SERVER_MODULES = ("holdfast/host/*.py", "holdfast/components/*/service/*.py", "holdfast/components/*/readings.py")
+_SERVER_MODULES = (
+    "holdfast/host/*.py",
+    *(
+        f"{package.replace('.', '/')}/{files}"
+        for package in COMPONENTS.values()
+        for files in ("service/*.py", "readings.py")
+    ),
+)
 _IMPORT = re.compile(r"\nfrom (holdfast[\w.]*|\.\w*) import (\([^)]*\)|.*)")
 _LONG_STRING = r'"""(?:[^"\\]++|\\[\s\S]|"(?!""))*+"""'
 _SHORT_STRING = r""""(?:[^"\\\n]++|\\.)*+"|'(?:[^'\\\n]++|\\.)*+'"""
@@ -101,7 +109,7 @@ def code_digest_file(unit: str, subcommand: str, effect: Effect = Effect.RESTART
     ``settings`` is additional text for the digest, so changing it also restarts the daemon.
     """
     component, _, module_name = subcommand.partition(" ")
-    digest = code_digest(f"holdfast.components.{component}.service.{module_name or '__main__'}", settings)
+    digest = code_digest(f"{COMPONENTS[component]}.service.{module_name or '__main__'}", settings)
     return File(f"{DIGESTS_FOLDER}/{unit}", f"{digest}\n", unit=unit, effect=effect)
 
 

@@ -165,7 +165,7 @@ def test_a_copy_for_a_lab_catches_all_mail() -> None:
 
 
 def test_mail_that_has_not_left_is_a_warning_but_no_illness() -> None:
-    said = json.loads((project.COMPONENTS / "exim/samples/relay-stuck.json").read_text())["stdout"]
+    said = json.loads((project.COMPONENTS["exim"] / "samples/relay-stuck.json").read_text())["stdout"]
     reading = read_relay(Output(0, said))
     assert (reading.state, set(reading.warnings)) == (State.OK, {Code.MAIL_HELD, Code.MAIL_REFUSED, Code.MAIL_STUCK})
     assert reading.warnings[Code.MAIL_STUCK] == "2 mails from app stuck for up to 10 min: Connection refused"

@@ -219,7 +219,7 @@ def test_a_replica_is_readable_once_it_has_caught_up_unless_it_is_corrupt(tmp_pa
 
 @pytest.mark.parametrize("is_guarded", [True, False])
 def test_an_empty_dcs_promotes_only_with_the_election_patch(tmp_path: Path, is_guarded: bool) -> None:
-    script = (project.COMPONENTS / "postgres/golden/usr/local/lib/holdfast/postgres-leads").read_text()
+    script = (project.COMPONENTS["postgres"] / "golden/usr/local/lib/holdfast/postgres-leads").read_text()
     (leader_key,) = re.findall(r"read_key (L2[^)]+)", script)
     leads, missing = '{"header":{},"kvs":[{"value":"YQ=="}]}', '{"header":{}}'
     curl = f"curl() {{ case $* in *{leader_key}*) echo '{leads}' ;; *) echo '{missing}' ;; esac; }}\n"

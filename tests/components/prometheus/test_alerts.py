@@ -67,9 +67,7 @@ def test_a_server_understands_an_answer_as_the_operator_does(component: str, sam
 
 
 def test_readers_need_nothing_that_is_not_on_a_server() -> None:
-    readers = [
-        f"holdfast.components.{path.parent.name}.readings" for path in project.COMPONENTS.glob("*/readings.py")
-    ]
+    readers = [project.module(path) for path in project.in_components("readings.py")]
     shipped = {each for name in readers for each in with_imports(name)}
     for name in shipped:
         needed = {each.target for each in project.imports(project.modules()[name])} - shipped
@@ -117,5 +115,5 @@ def test_every_alert_has_metrics_that_bring_it_about() -> None:
     read = YAML(typ="safe").load
     cases = [case for file in project.ROOT.glob("tests/data/alerts*.yml") for case in read(file)["tests"]]
     shown = {each["alertname"] for case in cases for each in case["alert_rule_test"] if "exp_alerts" in each}
-    groups = read(project.COMPONENTS / "prometheus/golden/etc/prometheus/rules.yml")["groups"]
+    groups = read(project.COMPONENTS["prometheus"] / "golden/etc/prometheus/rules.yml")["groups"]
     assert shown | {"Heartbeat"} == {rule["alert"] for group in groups for rule in group["rules"] if "alert" in rule}

@@ -8,6 +8,7 @@ import time
 from dataclasses import replace
 from importlib import import_module
 
+from holdfast.catalog import locate_module
 from holdfast.host.errors import HostError
 from holdfast.host.shells import LocalShell
 from holdfast.model import cutover
@@ -33,7 +34,7 @@ class DatabaseJob:
         self._link: Link | None = None
         module, _, class_name = settings.database.follower.partition(":")
         job = replace(settings.database.job, password=(settings.config_folder / "password").read_text())
-        self.follower: Follower = getattr(import_module(module), class_name)(job, self, LocalShell())
+        self.follower: Follower = getattr(import_module(locate_module(module)), class_name)(job, self, LocalShell())
 
     def run(self, command: Command) -> str:
         """See `Shell.run`."""
