@@ -163,6 +163,12 @@ nav:
       - compatibility.md
       - SECURITY.md
       - ARCHITECTURE.md
+      - Parts of the code:
+          - components/README.md
+          - runner/README.md
+          - host/README.md
+          - lab/README.md
+          - drills/README.md
       - CONTRIBUTING.md
       - STYLE.md
 

@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 # Any other file is shown as a listing.
 SHOWN_AS_IS = (".md", ".svg", ".png")
-PAGES_ELSEWHERE = ("*.md", "examples/*/*.md", "scripts/*/README.md", "src/holdfast/components/*/README.md")
+PAGES_ELSEWHERE = ("*.md", "examples/*/*.md", "scripts/*/README.md", "src/holdfast/**/README.md")
 # Code is matched first, so that what looks like a link in it stays as it is.
 CODE_OR_LINK = re.compile(r"^(`{3,})(?s:.*?)^\1$|`[^`]*`|\]\((?P<target>[^)\s#:]+)(?=[#)])", re.MULTILINE)
 # They mention every subject, and would bury the page that helps.
