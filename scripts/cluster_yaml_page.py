@@ -1,6 +1,7 @@
 """The reference page of ``cluster.yaml``, written from its schema."""
 
 import json
+import textwrap
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -25,11 +26,9 @@ _EVERY_LAYER = """\
 
 Each heading below names a kind of layer and an engine for it. All layers take these keys:
 
-| key | type | default | meaning |
-|---|---|---|---|
-| `kind` | text | the layer's name | The kind of layer. |
-| `engine` | text | the one marked as default below | The engine that serves the layer. |
-| `hosts` | list of text | all hosts | Names of the hosts it runs on, in any order. |
+- `kind` (text): The kind of layer; by default the layer's name.
+- `engine` (text): The engine that serves the layer; by default the one that is marked below.
+- `hosts` (list of text): Names of the hosts it runs on, in any order; by default all.
 """
 
 
@@ -64,10 +63,9 @@ def _resolved(node: Mapping[str, Any], found: Mapping[str, Any]) -> Mapping[str,
 
 
 def _section(title: str, node: Mapping[str, Any], path: str, found: Mapping[str, Any]) -> str:
-    head = "| key | type | default | meaning |\n|---|---|---|---|"
     required = node.get("required", ())
     rows = [_row(key, each, key in required, path, found) for key, each in node["properties"].items()]
-    table = "\n".join(("", head, *rows, "")) if rows else ""
+    table = "\n".join(("", *rows, "")) if rows else ""
     description = _paragraph(node.get("description", ""))
     # "Options of the logs layer" would only repeat the heading.
     return f"## {title}\n{table}" if description.startswith("Options ") else f"## {title}\n\n{description}\n{table}"
@@ -81,15 +79,16 @@ def _row(key: str, node: Mapping[str, Any], required: bool, path: str, found: Ma
     meaning = " ".join((node.get("description") or _resolved(node, found).get("description", "")).split())
     name = f"{path}.{key}".lstrip(".")
     default = "[sized](../explanation/sizing.md)" if key in _SIZED_BY_SERVER else _default(node, required)
-    cells = (f"`{name}`", _type(node, found), default, meaning)
-    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+    facts = "; ".join(filter(None, (_type(node, found), default)))
+    item = f"- `{name}` ({facts}): {meaning}"
+    return textwrap.fill(item, 120, subsequent_indent="  ", break_on_hyphens=False, break_long_words=False)
 
 
 def _default(node: Mapping[str, Any], required: bool) -> str:
     if required:
         return "required"
     value = node.get("default", "")
-    return "" if value in ("", [], {}) else f"`{value if isinstance(value, str) else json.dumps(value)}`"
+    return "" if value in ("", [], {}) else f"default `{value if isinstance(value, str) else json.dumps(value)}`"
 
 
 def _type(node: Mapping[str, Any], found: Mapping[str, Any]) -> str:

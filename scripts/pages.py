@@ -54,6 +54,31 @@ SERVERS = {
     TRY_OUT: "machines of a lab on this computer; drills also run on your own servers, where the file allows them",
 }
 
+# These guides say all that the command's long help says, so the page links to them instead of repeating it.
+GUIDES = {
+    "init": "from-folder.md",
+    "check servers": "preflight.md",
+    "check security": "audit.md",
+    "check go-live": "go-live.md",
+    "logs": "logs.md",
+    "mail list": "mail.md",
+    "backup check": "backups.md",
+    "backup prove": "backups.md#test-your-backups",
+    "app maintenance": "another-app.md#a-maintenance-page",
+    "app import": "move-in.md",
+    "app move": "move-in.md#wordpress",
+    "staging create": "staging.md",
+    "staging promote": "staging.md#promote",
+    "host patch": "patch.md",
+    "host replace": "real-servers.md#7-when-a-server-dies-for-good",
+    "restore": "restore.md",
+    "secret rotate": "people.md#replace-the-secrets",
+    "join": "people.md#add-a-colleague-or-a-new-laptop",
+    "remove": "hosts.md#take-the-cluster-off-its-servers",
+    "lab copy": "pipeline.md#what-the-lab-leaves-out",
+    "drill load": "load-tests.md",
+}
+
 # The library's own types for these are not public.
 Command = Any
 Parameter = Any
@@ -129,10 +154,18 @@ def _section(words: str) -> str:
     own = [_item(row) for each in command.params if (row := _row(each)) and row not in _common_rows()]
     shared = [each.opts[0] for each in command.params if _row(each) in _common_rows() and "--file" not in each.opts]
     also = [f"- {', '.join(f'`{option}`' for option in shared)}"] if shared else []
+    blocks = (f"### holdfast {words}", *_description(words), "\n".join(own + also))
+    return "\n\n".join(filter(None, blocks)) + "\n"
+
+
+def _description(words: str) -> list[str]:
+    text = _help(verbs()[words])
+    if words in GUIDES:
+        summary = text.partition("\n")[0]
+        return [_wrapped(f"{summary} [Guide](../how-to/{GUIDES[words]}).")]
     # The heading is example enough for a command without arguments.
     examples = [f"    {each}" for each in VERBS[words].examples if each != f"holdfast {words}"]
-    blocks = (f"### holdfast {words}", _help(command), *examples[:1], "\n".join(own + also))
-    return "\n\n".join(filter(None, blocks)) + "\n"
+    return [text, *examples[:1]]
 
 
 def _help(command: Command) -> str:

@@ -112,7 +112,7 @@ def test_every_layer_option_is_explained() -> None:
         for key in component.options.model_fields
     }
     assert options, "nothing was tried"
-    assert sorted(option for option in options if f"| `{option}` |" not in page) == []
+    assert sorted(option for option in options if f"- `{option}` (" not in page) == []
 
 
 def links(path: Path) -> Iterator[tuple[str, Path, str]]:

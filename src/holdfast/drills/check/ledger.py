@@ -1,6 +1,6 @@
 """Rules for the ledger, a set to which clients only add keys: no acknowledged key is lost, and all reads agree.
 
-docs/explanation/checker.md explains the rules. The writes and the reads at the primary endpoint (the leader's
+../README.md explains the rules. The writes and the reads at the primary endpoint (the leader's
 address) are linearizable if and only if the first eight rules of `check_ledger` all hold.
 
 Sets of keys are stored as bitsets; see `ledger_index`. The *final read* fetches the keys of every database member

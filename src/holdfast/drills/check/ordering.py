@@ -3,7 +3,7 @@
 The ledger is a set to which clients only add keys. A *primary read* reads the whole set at the primary endpoint,
 which is the address of the database's leader. Sets of keys are stored as bitsets; see `ledger_index`.
 
-docs/explanation/checker.md explains the rules. One operation precedes another only if it ended strictly
+../README.md explains the rules. One operation precedes another only if it ended strictly
 before the other began. Overlapping operations may take effect in either order, so they cause no false alarm.
 """
 
