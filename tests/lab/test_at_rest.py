@@ -32,7 +32,7 @@ print(sum(ThreadPoolExecutor({SESSIONS}).map(one, range({SESSIONS}))))
 """
 # Patroni gets no processor for as long as eighteen checks take, as when all sessions work at once.
 STARVED = """
-import os, psycopg, subprocess
+import os, psycopg, subprocess, time
 
 def signal(name):
     subprocess.run(["systemctl", "kill", "--kill-whom=main", "--signal", name, "patroni.service"], check=True)
@@ -40,7 +40,12 @@ def signal(name):
 with psycopg.connect(os.environ["DATABASE_URL"]) as session:
     signal("STOP")
     try:
-        print(session.execute("SELECT 1, pg_sleep(8)").fetchone()[0])
+        time.sleep(3)
+        # As in an apply. The new process has never seen the leader pass a check.
+        subprocess.run(["systemctl", "reload", "haproxy"], check=True)
+        with psycopg.connect(os.environ["DATABASE_URL"]) as later:
+            later.execute("SELECT pg_sleep(4)")
+        print(session.execute("SELECT 1").fetchone()[0])
     finally:
         signal("CONT")
 """

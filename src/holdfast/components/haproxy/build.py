@@ -251,7 +251,16 @@ def _render_sessions_lua(context: Context) -> str:
     close_delay_ms = connect_ms + 50
     # The checks of servers other than the leader are normally paused. They resume for just long enough to run once.
     check_window_ms = connect_ms + 10
-    return _render(context, "sessions.lua.j2", close_delay_ms=close_delay_ms, check_window_ms=check_window_ms)
+    databases = list(routed_databases(context))
+    shared_farms = [f"sql_replicas{database.suffix}" for database in databases]
+    shared_farms += [f"sql_leader{database.suffix}" for database in databases if database.terms.all_write]
+    return _render(
+        context,
+        "sessions.lua.j2",
+        close_delay_ms=close_delay_ms,
+        check_window_ms=check_window_ms,
+        shared_farms=shared_farms,
+    )
 
 
 def _render(context: Context, template: str, **values: object) -> str:

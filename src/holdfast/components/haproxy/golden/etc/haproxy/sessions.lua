@@ -83,28 +83,94 @@ core.register_task(function()
   end
 end)
 
--- Busy is not dead. HAProxy counts a check's TLS handshake as connecting, and a leader under load misses that limit
--- (L6TOUT: its host has taken the connection). Load can last, so such checks never count unless another server leads.
+-- Busy is not dead. HAProxy counts a check's TLS handshake as connecting, and a server under load misses that limit
+-- (L6TOUT: its host has taken the connection). A longer limit would delay the notice of a dead host.
 -- A program that accepts nothing at all fills its listen backlog; then its checks fail as those of a dead host do.
 -- A handshake that ends just as HAProxy notices the limit is reported as L7TOUT, long before `timeout check` is over.
-local EARLY_MS = 1800
+local CHECK_MS = 2000
+-- The backends in which several servers are in use at once.
+local SHARED_FARMS = { ["sql_replicas"] = true, }
+local started_ms
+local late_runs = {}
 
-local function is_late_handshake(check)
-  return check.reason.short == "L6TOUT" or (check.reason.short == "L7TOUT" and check.duration < EARLY_MS)
+local function now_ms()
+  local now = core.now()
+  return now.sec * 1000 + now.usec // 1000
 end
 
-core.event_sub({ "SERVER_CHECK" }, function(_, server)
-  local farm = server.proxy_name
-  if leader_backends[farm] and is_late_handshake(server.check) and core.backends[farm]:get_srv_act() == 1 then
-    if server.reference:get_stats().status:find("^UP") then
-      server.reference:check_force_up()
+local function is_late_handshake(check)
+  return check.reason.short == "L6TOUT" or (check.reason.short == "L7TOUT" and check.duration < 0.9 * CHECK_MS)
+end
+
+local function is_data_farm(name)
+  return name:find("^sql_") or name:find("^cache_primary")
+end
+
+-- A server whose checks are paused has no status.
+local function last_check(server)
+  return server:get_stats().check_status or ""
+end
+
+local function has_other_leader(farm, name)
+  for other_name, other in pairs(core.backends[farm].servers) do
+    if other_name ~= name and last_check(other):find("L7OK$") then
+      return true
     end
+  end
+  return false
+end
+
+-- In a shared farm, no successor ends the wait for a frozen server. So it lasts as long as two slow answers may take.
+local function is_out_of_patience(key)
+  local run, now = late_runs[key], now_ms()
+  if not run or now - run.last_ms > CHECK_MS then
+    run = { first_ms = now }
+    late_runs[key] = run
+  end
+  run.last_ms = now
+  return now - run.first_ms > 2 * CHECK_MS
+end
+
+-- After a start or a reload, HAProxy would take a server out at its first failed check, also at a late handshake.
+-- So all begin in full health, and the handler below takes out those whose first checks fail for another reason.
+core.register_init(function()
+  for name, backend in pairs(core.backends) do
+    for _, server in pairs(is_data_farm(name) and backend.servers or {}) do
+      if not server:tracking() then
+        server:check_force_up()
+      end
+    end
+  end
+end)
+
+core.register_task(function()
+  started_ms = now_ms()
+end)
+
+core.event_sub({ "SERVER_CHECK" }, function(_, server)
+  local farm, reference = server.proxy_name, server.reference
+  if not (is_data_farm(farm) and server.check.result == "FAILED" and reference:get_stats().status:find("^UP")) then
+    return
+  end
+  if not is_late_handshake(server.check) then
+    if now_ms() - started_ms < CHECK_MS then
+      reference:check_force_down()
+    end
+  elseif SHARED_FARMS[farm] then
+    if not is_out_of_patience(farm .. "/" .. server.name) then
+      reference:check_force_up()
+    end
+  elseif has_other_leader(farm, server.name) then
+    reference:check_force_down()
+  else
+    -- Load can last, so a leader stays for as long as no other server leads.
+    reference:check_force_up()
   end
 end)
 
 core.event_sub({ "SERVER_UP" }, function(_, server)
   for _, other in pairs(leader_backends[server.proxy_name] or {}) do
-    if other:get_stats().check_status:find("L6TOUT") then
+    if last_check(other):find("L6TOUT") then
       other:check_force_down()
     end
   end
