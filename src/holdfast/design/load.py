@@ -37,7 +37,7 @@ from holdfast.design.project_folder import (
 from holdfast.design.release_records import AFTER_1_1_KEY, TRIED_KEY, release_file, with_release_records
 from holdfast.design.user_files import check_user_files, list_named_files, login_key_findings, source_folder_findings
 from holdfast.design.validation_messages import describe_path
-from holdfast.design.vault_values import with_vault
+from holdfast.design.vault_values import read_port_shifts, with_vault
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding
@@ -64,9 +64,9 @@ _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+)
 def load(path: Path, components: Components = None) -> Spec:
     """Return the spec of a cluster file, including its sources' digests. Raises SpecError with every error."""
     text = cluster_text(path)
-    spec = parse(text, str(path), _make_release_reader(path), components)
-    sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
     read_state = partial(_read_state_file, path.parent / STATE_FOLDER)
+    spec = parse(text, str(path), _make_release_reader(path), components, read_port_shifts(read_state))
+    sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
     parsed_spec = with_vault(replace(spec, sources=sources), read_state)
     spec = with_release_records(parsed_spec, read_state)
     problems = [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]

@@ -14,17 +14,24 @@ from holdfast.design.validation_messages import describe_path
 from holdfast.design.yamltext import Node, Path
 from holdfast.model.contract import Component, Instance
 from holdfast.model.fields import quote_input
+from holdfast.model.ports import with_free_ports
 from holdfast.model.spec import Layer, Problem, Source, Spec
 
 # Takes a source directory, relative to the cluster file, and the name of its layer. Returns the source's digest.
 ReadSource = Callable[[str, str], str]
 
 
-def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str, Component] | None = None) -> Spec:
+def parse(
+    text: str,
+    file: str,
+    read_source: ReadSource,
+    components: Mapping[str, Component] | None = None,
+    applied_shifts: Mapping[str, int] = MappingProxyType({}),
+) -> Spec:
     """Return the Spec that ``text`` describes; ``file`` is the file name shown in error messages.
 
-    ``read_source`` returns the digest of a layer's source directory, or raises SourceError.
-    Raises SpecError with every error in the text.
+    ``read_source`` returns the digest of a layer's source directory, or raises SourceError. For ``applied_shifts``,
+    see `model/ports.py`. Raises SpecError with every error in the text.
     """
     all_components = registry() if components is None else components
     root, syntax_errors = yamltext.read(text, file)
@@ -38,6 +45,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
         hint = "it needs `name`, `hosts` and `layers` at the top"
         raise SpecError([LocatedError(file, 1, 1, "this is not a cluster file", hint)])
     draft = make_draft(data, all_components)
+    draft = replace(draft, spec=with_free_ports(draft.spec, applied_shifts))
     sources, source_errors = _read_sources(draft.spec, all_components, data, read_source)
     sites = draft.spec.by_site
     # Some options, such as `vip`, are checked twice: by `make_draft` and by an engine. Report each error only once.

@@ -12,10 +12,21 @@ from holdfast.host import records
 from holdfast.model.first_layers import find_first_layers
 from holdfast.model.live_import import live_imports_in
 from holdfast.model.parts import IMPORTED_PREFIX, OPERATOR_SECRET_PREFIX
+from holdfast.model.ports import find_applied_shifts
 from holdfast.model.rotation import PHASE_KEY, Phase
 from holdfast.model.spec import Spec
 from holdfast.model.staging import stagings_in
 from holdfast.model.survivor import lost_hosts_in
+
+
+def _read_layout(read_state_file: Callable[[str], dict[str, Any]]) -> dict[str, Any]:
+    """Return the record of what runs where. After all servers were lost, only the former layout exists."""
+    return read_state_file("layout.json") or read_state_file("former-layout.json")
+
+
+def read_port_shifts(read_state_file: Callable[[str], dict[str, Any]]) -> dict[str, int]:
+    """Return the port shift of each layer that has been applied. For the argument, see `with_vault`."""
+    return find_applied_shifts(read_state_file("vault.json"), _read_layout(read_state_file).get("layers", ()))
 
 
 def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> Spec:
@@ -24,8 +35,7 @@ def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> 
     ``read_state_file`` returns the contents of a JSON file in the cluster's state folder, or {}.
     """
     vault = read_state_file("vault.json")
-    # The layout records what runs where. After all servers were lost, only the former layout exists.
-    layout = read_state_file("layout.json") or read_state_file("former-layout.json")
+    layout = _read_layout(read_state_file)
     # There is no layout before the first apply. A damaged one is reported by the commands that need it.
     with suppress(ValueError):
         spec = keep_histories_in_place(spec, records.load(Layout, layout))

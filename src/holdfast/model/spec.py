@@ -61,6 +61,11 @@ class Options(Section, MemoryOptions):
         return ()
 
     @property
+    def chosen_port(self) -> int:
+        """The port on the hosts that the cluster file gives an application; 0 if it gives none."""
+        return 0
+
+    @property
     def needs_dcs(self) -> bool:
         """Whether the layer's hosts need a `dcs` layer to elect a leader, or to choose where a program runs."""
         return False
@@ -216,6 +221,7 @@ class Layer:
     hosts: tuple[str, ...]
     options: Options
     owner: str = ""
+    port_shift: int = 0
 
     @property
     def name_in_file(self) -> str:
@@ -231,6 +237,10 @@ class Layer:
     def name_hash(self, limit: int) -> int:
         """Hash the layer's name to a number below ``limit``. Adding or removing other layers does not change it."""
         return crc32(self.name.encode()) % limit
+
+    def port_index(self, limit: int) -> int:
+        """Return the layer's position in a range of ``limit`` default ports; see `model/ports.py`."""
+        return (self.name_hash(limit) + self.port_shift) % limit
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,7 @@ from holdfast.model.parts import (
     fill_variables,
     value_mark,
 )
+from holdfast.model.ports import shift_records
 from holdfast.model.quoting import systemd_escape
 from holdfast.model.rotation import PHASE_KEY, Phase, new_value_name, old_value_name
 from holdfast.model.staging import STAGING_PREFIX
@@ -114,6 +115,7 @@ class Vault:
         for secret in design.secrets():
             self._ensure_secret(secret)
         self._values.update(first_layer_records(design.spec))
+        self._values.update(shift_records(design.spec, self._values))
         computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._ensure_certificates(design, now)
         computed_values[GENERATION] = self._values.get(GENERATION, "")
         computed_values |= {

@@ -68,7 +68,7 @@ def test_the_edge_reaches_other_balancers_and_staging_copies_encrypted():
 
 
 def test_applications_whose_names_hash_alike_get_different_ports(monkeypatch):
-    monkeypatch.setitem(ports_by_application.__globals__, "PORT_PAIR_COUNT", 3)
+    monkeypatch.setitem(ports_by_application.__globals__, "APP_TLS_SLOTS", 3)
     apps = ", ".join(f"{name}: {{kind: app, domains: [{name}.example.org], {APP}}}" for name in ("one", "six", "ten"))
     ports = ports_by_application(build_spec(cluster_file(f"edge: {{}}, {apps}")))
     assert sorted(ports.values()) == [61100, 61102, 61104]

@@ -21,6 +21,7 @@ from holdfast.model.fields import (
     matching,
 )
 from holdfast.model.folders import first_container_id, shared_folder_paths, volume_folders
+from holdfast.model.ports import APP_SLOTS, FIRST_APP_PORT
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, ShardedOptions, Spec
 from holdfast.model.volumes import IDS_PER_APP
@@ -44,10 +45,6 @@ SWITCH_NOTICE_S = 3
 
 # The name of the secret that holds the password for the image's registry. The application never receives it.
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (not a password)
-
-# An application whose layer is not named "app" listens on a port in this range, derived from the layer's name.
-FIRST_PORT, PORT_COUNT = 8100, 900
-
 
 WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of lowercase letters, digits and '-'")]
 ImageName = Annotated[
@@ -139,7 +136,7 @@ class AppOptions(ResourceOptions):
         ge=1,
         le=65535,
         description="Port to listen on, passed in the variable PORT. The default is 8000 for the layer named `app`. "
-        "Other layers derive a port between 8100 and 8999 from their name. An image may listen on any port, even "
+        "Other layers get a free port between 8100 and 8999, and keep it. An image may listen on any port, even "
         "one that another image uses, because the hosts reach it through `host_port`.",
     )
     health: HealthCheck = Field(
@@ -243,6 +240,11 @@ class AppOptions(ResourceOptions):
         """The name of the option that sets the application's port on the hosts."""
         return "host_port" if self.image else "port"
 
+    @property
+    def chosen_port(self) -> int:
+        """The value of the option `port_option`; 0 if it is not set."""
+        return (self.host_port if self.image else self.port) or 0
+
     def lacks_tls(self, service: Layer) -> bool:
         """Return whether the application connects to a database, or to one of its caches, without TLS."""
         if service.kind == "cache":
@@ -340,10 +342,8 @@ def local_volume_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def port_of(layer: Layer) -> int:
     """Return an application's port on the hosts. Adding or removing other layers never changes it."""
-    options = AppOptions.of(layer)
-    default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.name_hash(PORT_COUNT)
-    configured_port = options.host_port if options.image else options.port
-    return configured_port or default_port
+    default_port = 8000 if layer.name == "app" else FIRST_APP_PORT + layer.port_index(APP_SLOTS)
+    return layer.options.chosen_port or default_port
 
 
 def listen_port_of(layer: Layer) -> int:

@@ -14,6 +14,7 @@ from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.headers import HEADER_SPELLINGS
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
+from holdfast.model.ports import CACHE_ROUTE_SLOTS
 from holdfast.model.services import LocalServiceTerms
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.model.sql import SqlTerms
@@ -28,7 +29,7 @@ FIRST_DATABASE_PORT, PORT_PAIR_COUNT = 7000, 200
 # RELAY_PORT. The relays of other databases get ports from FIRST_RELAY_PORT upwards.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # A cache with a custom name gets one port from this range, derived from the name.
-FIRST_CACHE_PORT, CACHE_PORT_COUNT = 20000, 6000
+FIRST_CACHE_PORT = 20000
 # The limit on visitors' connections, which leaves capacity for database and cache sessions.
 MAX_WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
@@ -115,7 +116,7 @@ def relay_ports_of(layer: Layer) -> tuple[int, int]:
 
 def cache_port_of(layer: Layer) -> int:
     """Return the local port for the primary of a cache."""
-    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.name_hash(CACHE_PORT_COUNT)
+    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.port_index(CACHE_ROUTE_SLOTS)
 
 
 def check(spec: Spec, _layer: Layer) -> Iterator[Problem]:

@@ -7,11 +7,12 @@ from holdfast.components.haproxy import web
 from holdfast.model.component import Binding, Context, Drain
 from holdfast.model.member import Member
 from holdfast.model.parts import escape_marks
+from holdfast.model.ports import APP_ROUTE_SLOTS
 from holdfast.model.services import TCP_HEALTH, ServiceTerms, services_of
 from holdfast.model.spec import Layer, Spec
 
 # A route gets one port from this range, derived from the name of its service.
-FIRST_PORT, PORT_COUNT = 28000, 4000
+FIRST_PORT = 28000
 # How long a new connection waits for a server. The wait is longer for a service that runs as a single instance,
 # because after a failure that instance must first be started on another host.
 WAIT_MS, SINGLE_INSTANCE_WAIT_MS = 5000, 30000
@@ -35,7 +36,7 @@ class Route:
 
 def route_port_of(service: Layer) -> int:
     """Return the local port that leads to an internal service."""
-    return FIRST_PORT + service.name_hash(PORT_COUNT)
+    return FIRST_PORT + service.port_index(APP_ROUTE_SLOTS)
 
 
 def used_services(spec: Spec, host: str = "") -> tuple[Layer, ...]:

@@ -2,12 +2,13 @@
 
 from dataclasses import dataclass
 
+from holdfast.model.ports import STAGING_SLOTS
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer
 
 ROOT = "/var/lib/holdfast-staging"
 # Each copy uses one pair of ports from this range, chosen by a hash of its application's name.
-FIRST_PORT, PORT_PAIRS = 18000, 500
+FIRST_PORT = 18000
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +52,7 @@ class StagingNames:
     @property
     def port(self) -> int:
         """The port of the copy's application."""
-        return FIRST_PORT + 2 * self.production.name_hash(PORT_PAIRS)
+        return FIRST_PORT + 2 * self.production.port_index(STAGING_SLOTS)
 
     @property
     def database_port(self) -> int:

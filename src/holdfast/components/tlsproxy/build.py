@@ -6,6 +6,7 @@ from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.headers import HEADER_SPELLINGS
 from holdfast.model.new_defaults import NewDefault
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
+from holdfast.model.ports import APP_TLS_SLOTS
 from holdfast.model.services import ServiceOptions
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.staging import StagingTerms
@@ -16,7 +17,7 @@ UNIT, USER = "tlsproxy.service", "haproxy"
 FOLDER, RUN_DIR = "/etc/tlsproxy", "/run/tlsproxy"
 CONFIG = f"{FOLDER}/proxy.cfg"
 # Each application gets a port from this range, which lies above the ephemeral ports. Its staging copy gets the next.
-FIRST_PORT, PORT_PAIR_COUNT = 61100, 2200
+FIRST_PORT = 61100
 UNDELIVERED_RESPONSE = "HTTP/1.1 425 Too Early\nContent-Length: 0\nConnection: close\n\n"
 
 
@@ -38,9 +39,9 @@ def ports_by_application(spec: Spec) -> dict[str, int]:
     """Return the port that leads to each application. It is derived from the name; a taken one is skipped."""
     ports: dict[str, int] = {}
     for layer in sorted(_public_applications(spec), key=lambda layer: layer.name):
-        pair = layer.name_hash(PORT_PAIR_COUNT)
+        pair = layer.port_index(APP_TLS_SLOTS)
         while FIRST_PORT + 2 * pair in ports.values():
-            pair = (pair + 1) % PORT_PAIR_COUNT
+            pair = (pair + 1) % APP_TLS_SLOTS
         ports[layer.name] = FIRST_PORT + 2 * pair
     return ports
 

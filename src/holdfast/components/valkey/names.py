@@ -2,13 +2,14 @@
 
 from dataclasses import dataclass
 
+from holdfast.model.ports import CACHE_SLOTS
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer
 
 # The launcher of the programs in `service/`. All caches of a host share it.
 TOOL = f"{LIBRARY}/cache-tool"
 # A cache with a custom name uses one pair of ports from this range, chosen by a hash of the name.
-FIRST_PORT, PORT_PAIRS = 10000, 5000
+FIRST_PORT = 10000
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +69,7 @@ def names_of(layer: Layer) -> CacheNames:
     """Return the names of a cache layer."""
     if layer.name in ("", layer.kind):
         return DEFAULT_NAMES
-    port = FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS)
+    port = FIRST_PORT + 2 * layer.port_index(CACHE_SLOTS)
     return _derive_names(layer.name, port, sentinel_port=port + 1)
 
 
