@@ -12,6 +12,7 @@ from graphlib import CycleError, TopologicalSorter
 from holdfast.model.component import Binding, Declaration, Flow, Need, Offer
 from holdfast.model.contract import Component, Instance, Leading
 from holdfast.model.errors import KnownError
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, key_of
 from holdfast.model.spec import Layer, Spec
@@ -87,12 +88,14 @@ def declare_members(spec: Spec, instances: Instances) -> Declarations:
 
 def bind_needs(spec: Spec, instances: Instances, declarations: Declarations) -> tuple[Binding[Terms], ...]:
     """Bind every need to all offers that meet it. Raises BindError for a need that no offer meets."""
-    offers = tuple((server, offer) for server, declaration in declarations.items() for offer in declaration.offers)
+    offers = group_by_key(
+        (offer.kind, (server, offer)) for server, declaration in declarations.items() for offer in declaration.offers
+    )
     return tuple(
         Binding(client, server, spec.host(server.host), offer, need)
         for client, declaration in declarations.items()
         for need in declaration.needs
-        for server, offer in _matching_offers(spec, client, need, offers, instances)
+        for server, offer in _matching_offers(spec, client, need, offers.get(need.kind, ()), instances)
     )
 
 
@@ -102,8 +105,7 @@ def _matching_offers(
     matches = tuple(
         (server, offer)
         for server, offer in offers
-        if offer.kind == need.kind
-        and need.layer in ("", offer.layer or instances[server.component].layer.name)
+        if need.layer in ("", offer.layer or instances[server.component].layer.name)
         and (need.scope != "here" or server.host == client.host)
         and (need.scope == "other site") == _at_different_sites(spec, client, server)
     )

@@ -95,7 +95,7 @@ class Design:
             "hosts": [{key: value for key, value in asdict(host).items() if value} for host in self.spec.hosts],
             "promises": to_json_data(self.spec.promises),
             "stages": [list(stage) for stage in self.stages],
-            "flows": [asdict(flow) for flow in self.flows],
+            "flows": [{name: getattr(flow, name) for name in _json_keys(Flow)} for flow in self.flows],
             "members": {member.name: [to_json_data(part) for part in parts] for member, parts in self.parts.items()},
         }
 
@@ -132,7 +132,18 @@ class Design:
 
     def members_of(self, component: str) -> tuple[Member, ...]:
         """Return the members of a component, sorted by host."""
-        return tuple(member for member in self.members if member.component == component)
+        return tuple(self._members_by_component.get(component, ()))
+
+    @cached_property
+    def _members_by_component(self) -> Mapping[str, list[Member]]:
+        return group_by_key((member.component, member) for member in self.contexts)
+
+    @cached_property
+    def required_services(self) -> Mapping[str, frozenset[str]]:
+        """The kinds of service without which each component cannot work."""
+        required = (binding for binding in self.bindings if not binding.need.optional)
+        kinds = group_by_key((binding.client.component, binding.offer.kind) for binding in required)
+        return {name: frozenset(kinds.get(name, ())) for name in self.components}
 
     def context_of(self, component: str) -> Context:
         """Return the context of a component's first member, for facts that are the same for all its members."""
@@ -242,7 +253,14 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     declarations = dict(sorted(declarations.items()))
     bindings = bind.bind_needs(spec, instances, declarations)
     flows = bind.derive_flows(spec, declarations, bindings)
-    egress_by_host = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
+    flows_by_host = {
+        host: tuple(group) for host, group in group_by_key((flow.target, flow) for flow in flows).items()
+    }
+    bindings_by_host = group_by_key((binding.client.host, binding) for binding in bindings)
+    egress_by_host = {
+        host.name: egress_rules(spec, host.name, declarations, bindings_by_host.get(host.name, ()))
+        for host in spec.hosts
+    }
     bindings_by_client = group_by_key((binding.client, binding) for binding in bindings)
     accounts = group_by_key((binding.server, binding.need.account) for binding in bindings if binding.need.account)
     identities = group_by_key(
@@ -259,7 +277,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             peers=tuple(map(spec.host, site_instances[member.component].hosts)),
             bindings=tuple(bindings_by_client.get(member, ())),
             accounts=tuple(sorted(set(accounts.get(member, ())))),
-            flows=tuple(flow for flow in flows if flow.target == member.host),
+            flows=flows_by_host[member.host],
             egress=egress_by_host[member.host],
             identities=tuple(sorted(set(identities.get(member.host, ())))),
         )

@@ -16,9 +16,9 @@ LOOPBACK = "127.0.0.1"
 
 
 def egress_rules(
-    spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]
+    spec: Spec, host: str, declarations: Declarations, host_bindings: Sequence[Binding[Terms]]
 ) -> EgressRules:
-    """Return the rules for outgoing connections on one host."""
+    """Return the rules for outgoing connections on one host, whose members have ``host_bindings``."""
     ports = {port for declaration in declarations.values() for port in declaration.listening_ports}
     public_ports = {
         offer.port for declaration in declarations.values() for offer in declaration.offers if offer.public
@@ -27,7 +27,6 @@ def egress_rules(
     # Exclude WireGuard's own port, which is marked as `outside` the tunnel. The kernel attributes a WireGuard packet
     # to the user whose data it carries, so blocking that port would block all traffic of the user.
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
-    host_bindings = [binding for binding in bindings if binding.client.host == host]
     allowed_by_user = {
         untrusted_user.user.name: _allowed_ports(member, untrusted_user, declaration, host_bindings)
         for member, declaration in declarations.items()
@@ -48,7 +47,7 @@ def _allowed_ports(
     used_bindings = [
         binding
         for binding in bindings
-        if binding.client == member and binding.offer.kind in untrusted_user.allowed_kinds
+        if binding.client.component == member.component and binding.offer.kind in untrusted_user.allowed_kinds
     ]
     endpoints = {
         (LOOPBACK if binding.need.scope == "here" else binding.host.address, port)

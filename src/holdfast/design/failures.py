@@ -101,7 +101,7 @@ def cost_of(design: Design, failure: Failure) -> Cost:
         component, members = design.components[name], design.members_of(name)
         hosts = frozenset(member.host for member in members)
         surviving_hosts = hosts - failure.hosts if name not in failure.components else frozenset[str]()
-        missing_services = _required_services(design, name) & lost_services if lost_services else frozenset[str]()
+        missing_services = design.required_services[name] & lost_services
         if surviving_hosts == hosts and not missing_services:
             continue
         outage = component.rules.outage(design.contexts[members[0]], Loss(surviving_hosts, missing_services))
@@ -143,15 +143,6 @@ def failure_findings(design: Design) -> Iterator[Finding]:
             f"`rto` is {promised_s:g} s, but when a host dies, {slowest.description} for up to {slowest.seconds:g} s"
         )
         yield Finding(message, "promises.rto", f"promise {slowest.seconds:g}s or more")
-
-
-def _required_services(design: Design, component: str) -> frozenset[str]:
-    """Return the kinds of service that a component requires."""
-    return frozenset(
-        binding.offer.kind
-        for binding in design.bindings
-        if binding.client.component == component and not binding.need.optional
-    )
 
 
 def find_smallest_remedy(spec: Spec) -> str:

@@ -85,3 +85,9 @@ def first_container_id(application: Layer) -> int:
 def is_system_path(path: str) -> bool:
     """Return whether an absolute path is part of an operating system, a whole home folder, or a user's keys."""
     return bool(_SYSTEM_PATH.fullmatch(path))
+
+
+def derived_ids(name: str) -> set[int]:
+    """Return the user IDs that follow from an application's name. No two applications may have the same."""
+    layer = Layer(name, "app", "app", (), Options())
+    return {application_uid(layer), first_container_id(layer)}

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from holdfast.components.haproxy import modes
 from holdfast.model.component import Binding, Context, Declaration, Drain, Need, Offer, Peer
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Host, Spec
@@ -91,21 +92,23 @@ def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
 
 def applications(context: Context) -> list[Application]:
     """Return the applications that this host balances or checks, sorted by name."""
-    names = {binding.server.component for binding in context.bindings_of(HttpTerms)}
-    return [_application(context, name) for name in sorted(names)]
+    servers = group_by_key(
+        (server.server.component, (name, server)) for name, server in servers_by_name(context).items()
+    )
+    tls_ports = _tls_ports(context)
+    return [_application(context, app, dict(servers[app]), tls_ports.get(app, 0)) for app in sorted(servers)]
 
 
-def _application(context: Context, app: str) -> Application:
-    servers = {name: binding for name, binding in servers_by_name(context).items() if binding.server.component == app}
+def _application(context: Context, app: str, servers: dict[str, Binding[HttpTerms]], tls_port: int) -> Application:
     local_server = next((server for server in servers.values() if server.host == context.host), None)
     terms = (local_server or next(iter(servers.values()))).offer.terms
     health, health_host = escape_marks(terms.health), escape_marks(terms.health_host)
-    return Application(app, health, health_host, servers, local_server, _tls_port(context, app), terms.is_single)
+    return Application(app, health, health_host, servers, local_server, tls_port, terms.is_single)
 
 
-def _tls_port(context: Context, app: str) -> int:
-    offers = (proxy.offer for proxy in context.bindings_of(TlsProxyTerms) if context.spec.edge.app_tls)
-    return next((offer.port for offer in offers if (offer.layer, offer.terms.target) == (app, HttpTerms.kind)), 0)
+def _tls_ports(context: Context) -> dict[str, int]:
+    offers = (proxy.offer for proxy in context.bindings_of(TlsProxyTerms)) if context.spec.edge.app_tls else ()
+    return {offer.layer: offer.port for offer in offers if offer.terms.target == HttpTerms.kind}
 
 
 def drain(context: Context, server: Member) -> Drain | None:
@@ -115,7 +118,7 @@ def drain(context: Context, server: Member) -> Drain | None:
     """
     for name, binding in servers_by_name(context).items():
         if binding.server == server and is_edge(context.spec, context.host):
-            port = _tls_port(context, server.component) or binding.offer.port
+            port = _tls_ports(context).get(server.component, binding.offer.port)
             address = f"{binding.host.address}:{port}"
             return Drain((DRAIN_PROGRAM, "out", name, address), (DRAIN_PROGRAM, "back", name), settle_s=0)
     return None

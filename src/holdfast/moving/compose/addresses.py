@@ -5,16 +5,18 @@ A *store* is a database or a cache. The *parts* of its login are PORT, USER, PAS
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import product
 
 from holdfast.moving.compose.report import Report
-from holdfast.moving.compose.services import Service
+from holdfast.moving.compose.services import MAX_SERVICES, Service
 from holdfast.moving.compose.stores import DRIVER, HOST_WORDS, LOGIN_PARTS, Store
 
 _ADDRESS_NAME = re.compile(rf"(?i)({HOST_WORDS})$")
 _HOST_KEYS = "host|server|data source"
 
 
+@lru_cache(maxsize=MAX_SERVICES)
 def _address_pattern(target: Service) -> re.Pattern[str]:
     """Return the pattern of a service's address in a URL, a connection string, a list or by itself."""
     return re.compile(
@@ -37,7 +39,11 @@ def find_addresses(variable: str, text: str, target: Service) -> Iterator[re.Mat
 
 def addresses_in(environment: Mapping[str, str], target: Service) -> dict[str, re.Match[str]]:
     """Map each variable that points to ``target`` to the first address in its value."""
-    matches = {name: next(find_addresses(name, text, target), None) for name, text in environment.items()}
+    matches = {
+        name: next(find_addresses(name, text, target), None)
+        for name, text in environment.items()
+        if target.may_be_named_in(text)
+    }
     return {name: match for name, match in matches.items() if match}
 
 
@@ -68,7 +74,11 @@ def point_to_domain(environment: Mapping[str, str], target: Service, domain: str
     """Return the variables that must change so that their URLs lead to a public application, through the edge."""
     host_ports = "|".join(target.ports.values()) or "none"
     pattern = rf"https?://({target.host_pattern}(:\d+)?|(localhost|127\.0\.0\.1):({host_ports}))(?![\w.:-])"
-    values = {name: re.sub(pattern, f"https://{domain}", text) for name, text in environment.items()}
+    values = {
+        name: re.sub(pattern, f"https://{domain}", text)
+        for name, text in environment.items()
+        if target.may_be_named_in(text) or any(f":{port}" in text for port in target.ports.values())
+    }
     return {name: text for name, text in values.items() if text != environment[name]}
 
 

@@ -179,7 +179,7 @@ def _translate_command(app: Application, service: Service, options: Options, pro
         project.report.add(f"{service.name}.entrypoint", reason)
     argv = [project.variables.hide_known(word) for word in argv]
     text = " ".join(argv)
-    for other in (other for other in project.services if other is not service):
+    for other in (other for other in project.services if other is not service and other.may_be_named_in(text)):
         if re.search(rf"[\s@]{other.host_pattern}[: ]\d+|(-h ?|host[= ]|//){other.host_pattern}\b", text):
             project.report.add(place, f"the host name {other.name} does not exist: use a variable", is_obstacle=True)
     is_shell_script = len(argv) > 2 and re.fullmatch("-[a-z]*c", argv[-2]) and argv[0].endswith("sh")

@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.variables import COOLIFY_ADDRESS, Variables
 
 Keys = dict[str, Any]
-MAX_SERVICES, MAX_EXTENDS_DEPTH = 60, 10
+MAX_SERVICES, MAX_EXTENDS_DEPTH = 300, 10
 OUTSIDE_PROJECT = "left out: its path leads out of the project, or to the cluster's own files"
 # What is interpolated into these keys would be copied into the cluster file as it is.
 _TEXT_KEYS = ("command", "entrypoint", "healthcheck", "content")
@@ -47,7 +48,7 @@ class Mount:
         return self.source.startswith((".", "/", "~"))
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, eq=False)
 class Service:
     """A Compose service.
 
@@ -74,13 +75,22 @@ class Service:
         """The image's name without registry, owner and tag."""
         return re.split("[:@]", self.image.rpartition("/")[2])[0]
 
-    @property
-    def host_pattern(self) -> str:
-        """A regular expression for the names by which other services reach this one."""
+    @cached_property
+    def host_names(self) -> tuple[str, ...]:
+        """The names by which other services reach this one."""
         names = [self.name, self.keys.get("container_name"), self.keys.get("hostname")]
         for network in self.keys.get("networks", {}).values():
             names += (network or {}).get("aliases", [])
-        return f"(?:{'|'.join(re.escape(name) for name in names if name)})"
+        return tuple(filter(None, names))
+
+    @property
+    def host_pattern(self) -> str:
+        """A regular expression for the `host_names`."""
+        return f"(?:{'|'.join(map(re.escape, self.host_names))})"
+
+    def may_be_named_in(self, text: str) -> bool:
+        """Return whether a text contains one of the `host_names`. This is far quicker than compiling a pattern."""
+        return any(name in text for name in self.host_names)
 
     def depends_on(self, other: "Service") -> bool:
         """Return whether this service names ``other`` under ``depends_on`` or ``links``."""

@@ -7,7 +7,7 @@ A *store* is a database or a cache. A *mark*, such as «DB_PASSWORD», stands in
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import combinations, product
+from itertools import combinations, count, product
 from pathlib import Path
 
 from holdfast.components import registry
@@ -17,6 +17,7 @@ from holdfast.design.planning.units import slugify
 from holdfast.design.project_folder import ProjectFolder, real_path
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import IMAGE_VARIABLE
+from holdfast.model.folders import derived_ids
 from holdfast.moving.compose.addresses import (
     addresses_in,
     find_addresses,
@@ -137,10 +138,14 @@ def _name_layers(apps: Sequence[Application]) -> None:
     # The names of kinds and engines are reserved for layers of that kind or engine.
     taken_names = {name for component in registry().values() for name in (component.name, component.kind)}
     taken_names.remove("app")
+    taken_ids = set[int]()
     for number, app in enumerate(apps, 1):
         name = slugify(app.main.name)[:_MAX_LAYER_NAME_LENGTH].rstrip("-") or "app"
-        app.layer = f"{name}-{number}" if name in taken_names or _TAKEN_NAME.fullmatch(name) else name
+        app.layer, suffixes = name, count(number)
+        while app.layer in taken_names or _TAKEN_NAME.fullmatch(app.layer) or taken_ids & derived_ids(app.layer):
+            app.layer = f"{name}-{next(suffixes)}"
         taken_names.add(app.layer)
+        taken_ids |= derived_ids(app.layer)
 
 
 def _choose_domain(app: Application, first_app: Application, domain: str) -> str:
