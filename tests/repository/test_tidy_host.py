@@ -144,3 +144,26 @@ def test_code_on_servers_waits_in_one_way() -> None:
         ),
         "a wait has an end, and says what it waits for: use host.waiting",
     )
+
+
+def test_python_runs_in_utf8_mode_on_servers() -> None:
+    # A server's locale may be Latin-1. The watcher's check reads JSON, which its tool always takes for UTF-8.
+    start = re.compile(r'python3"?,?\s+"?-(?!\w*Xutf8|I", "-m", "json|m |I -S -c .import asyncio|c``)')
+    must_be_empty(
+        (str(path) for path in core_files() if start.search(path.read_text())), "start python3 with -Xutf8 first"
+    )
+
+
+def test_a_failed_write_names_its_file() -> None:
+    # These write to /proc, or ignore a failure.
+    exempt = {"priority", "templates"}
+    operator_code = (path for path in set(project.modules().values()) - set(server_code()) if "lab" not in path.parts)
+    must_be_empty(
+        (
+            f"{path}:{call.lineno}"
+            for path in operator_code
+            for call in calls(ast.parse(path.read_text()), r"(?!run\.|self\.).*\.write_(text|bytes)")
+            if path.stem not in exempt
+        ),
+        "use files.write or files.replace: a full disk is otherwise reported without a path",
+    )

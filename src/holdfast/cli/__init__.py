@@ -3,13 +3,13 @@
 import atexit
 import gc
 import signal
-import sys
 from typing import Annotated
 
 import typer
 
 from holdfast import __version__
 from holdfast.cli.dispatch import VerbGroup
+from holdfast.cli.encoding import use_utf8
 from holdfast.cli.ownership import files_owned_by_user
 
 app = typer.Typer(
@@ -38,6 +38,7 @@ def holdfast(
 
 def main() -> None:
     """Run the command line. Exit codes are those of `Exit`."""
+    use_utf8()
     # Block Ctrl-C until `VerbGroup.invoke` can handle it. If it arrived earlier, Typer would exit without a message.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     # Collect garbage less often. A command allocates many objects and frees few, so the default thresholds would cost
@@ -45,8 +46,5 @@ def main() -> None:
     gc.set_threshold(50_000, 20, 20)
     # Skip the garbage collection at exit. It would visit every module, and cost another tenth of the run time.
     atexit.register(gc.freeze)
-    for stream in (sys.stdout, sys.stderr):
-        # Print a question mark, not a traceback, for characters that the terminal cannot encode.
-        stream.reconfigure(errors="replace")  # type: ignore[union-attr]
     with files_owned_by_user():
         app()

@@ -84,6 +84,10 @@ class VerbGroup(TyperGroup):
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
             raise
+        except UnicodeError as error:
+            # The error's own text is left out, because it may quote a secret.
+            message = f"an argument, a file or the input is not valid UTF-8 ({getattr(error, 'reason', 'unknown')})"
+            raise report_error(KnownError(f"{message}: convert it, for example with iconv"), ctx) from None
         except (KnownError, OSError) as error:
             raise report_error(error, ctx) from None
 

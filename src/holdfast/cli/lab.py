@@ -11,6 +11,7 @@ from holdfast.cli.common import FileOption, Format, OutputOption, YesOption, emi
 from holdfast.design.design import to_json_data
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import cluster_text
+from holdfast.host.files import write
 from holdfast.lab.disk import DEFAULT_SIZE_GB
 from holdfast.lab.lab import lab_obstacle
 from holdfast.lab.plan import Topology
@@ -68,7 +69,7 @@ def lab_copy(
     if any(folder.glob("*")) and not is_lab_copy(target):
         raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
     folder.mkdir(parents=True, exist_ok=True)
-    target.write_text(rewritten_file.text)
+    write(target, rewritten_file.text)
     omitted_settings = ", ".join(rewritten_file.omitted_settings)
     omissions_note = f", without {omitted_settings}" if omitted_settings else ""
     say(f"wrote {target}{omissions_note}. Next, in {folder}: sudo holdfast lab up")

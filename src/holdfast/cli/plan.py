@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit
+from holdfast.host.files import write
 from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines
 from holdfast.views.terminal import print_error, say
@@ -47,7 +48,7 @@ def plan(
             print_error(f"{save} was not written: a plan needs every host to answer; skip a host with --without")
         raise typer.Exit(Exit.DEGRADED)
     if save is not None:
-        save.write_text(json.dumps(cluster_plan.as_json(), indent=1) + "\n")
+        write(save, json.dumps(cluster_plan.as_json(), indent=1) + "\n")
         say(f"saved; holdfast apply {save} will make exactly these changes, or refuse if the plan is out of date")
     if exit_code and not cluster_plan.is_empty:
         raise typer.Exit(Exit.DRIFT)

@@ -11,6 +11,7 @@ import typer
 from holdfast.cli.common import FileOption, Format, OutputOption, emit
 from holdfast.design.design import to_json_data
 from holdfast.design.render import render_design
+from holdfast.host.files import write
 from holdfast.model.errors import UsageError
 from holdfast.model.monitoring import WebConsole
 from holdfast.runner import state_fetching
@@ -47,7 +48,7 @@ def show_config(
     for name, text in files.items():
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text)
+        write(path, text)
     say(f"wrote {len(files)} files to {folder}; secrets and certificates appear as placeholders of the form @@name@@")
 
 
@@ -127,7 +128,7 @@ def show_topology(
         if svg == STDOUT:
             typer.echo(svg_text)
             return
-        svg.write_text(svg_text)
+        write(svg, svg_text)
         say(f"wrote the picture to {svg}")
         return
     data = {

@@ -12,6 +12,7 @@ from holdfast.design.load import weaknesses
 from holdfast.design.planning.prices import load_prices
 from holdfast.design.planning.propose import assess
 from holdfast.design.planning.reading import load_answers
+from holdfast.host.files import write
 from holdfast.model.errors import UsageError
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.page import render_description_html
@@ -43,11 +44,11 @@ def show_design(
         typer.echo(render_description(subject, today), nl=False)
         return
     if out.suffix == HTML:
-        out.write_text(render_description_html(subject, today), encoding="utf-8")
+        write(out, render_description_html(subject, today))
     else:
         svg_file = out.with_suffix(".svg")
-        svg_file.write_text(topology_svg(subject.design), encoding="utf-8")
-        out.write_text(render_description(subject, today, f"![Topology]({quote(svg_file.name)})"), encoding="utf-8")
+        write(svg_file, topology_svg(subject.design))
+        write(out, render_description(subject, today, f"![Topology]({quote(svg_file.name)})"))
     say(f"written: {out}")
 
 

@@ -39,11 +39,31 @@ ABANDONED_AFTER_S = 24 * 3600
 SYSTEM_FOLDERS = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
 # O_PATH exists only on Linux, and the operator's computer may run another system.
 _PATH_FLAGS = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
+_DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EIO)
 _CREATE_FLAGS = os.O_RDWR | os.O_CREAT | os.O_EXCL
 
 
 class UnsafePathError(HostError, OSError):
     """A path leads through an untrusted link, or to the wrong type of file."""
+
+
+@contextmanager
+def naming(path: Path) -> Iterator[None]:
+    """Put ``path`` into an OSError that names only a part of it, or a draft, or no file although a disk failed."""
+    try:
+        yield
+    except OSError as error:
+        name = str(error.filename)
+        is_unnamed = error.errno in _DISK_ERRORS and not isinstance(error.filename, str | Path)
+        if is_unnamed or name in (*path.parts, ".") or DRAFT_NAME.fullmatch(name):
+            error.filename = str(path)
+        raise
+
+
+def write(path: Path, data: bytes | str) -> None:
+    """Write a report or a temporary file in place, not durably. Unlike with `Path.write_text`, errors name it."""
+    with naming(path):
+        path.write_bytes(data.encode(errors="surrogateescape") if isinstance(data, str) else data)
 
 
 @contextmanager
@@ -55,6 +75,12 @@ def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
     """
     if not path.is_absolute() or ".." in path.parts:
         raise UnsafePathError(f"{path} is a relative path, or contains '..': nothing was changed")
+    with naming(path), _open_step_by_step(path, create_folders) as descriptor:
+        yield descriptor
+
+
+@contextmanager
+def _open_step_by_step(path: Path, create_folders: bool) -> Iterator[int]:
     remaining_names = list(reversed(path.parts[1:]))  # A stack, with the next name on top.
     link_count, is_trusted = 0, True
     current_fd = os.open("/", _PATH_FLAGS)
@@ -197,7 +223,7 @@ def replace(path: Path, data: bytes | str, mode: int = 0o644, owner: int = -1, g
 @contextmanager
 def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -> Iterator[IO[bytes]]:
     """Yield a file that replaces ``path`` if the block succeeds. With several writers, the last one wins."""
-    with open_path(path.parent, create_folders=True) as folder_fd, _reserve_draft(folder_fd) as draft:
+    with open_path(path.parent, create_folders=True) as folder_fd, naming(path), _reserve_draft(folder_fd) as draft:
         with os.fdopen(os.open(draft, _CREATE_FLAGS, 0o600, dir_fd=folder_fd), "wb") as file:
             os.fchown(file.fileno(), owner, group)
             os.fchmod(file.fileno(), mode)
@@ -220,7 +246,7 @@ def copy(source: Path, target: Path) -> None:
 
 def link(path: Path, target: str) -> None:
     """Create or replace a symbolic link atomically."""
-    with open_path(path.parent, create_folders=True) as folder_fd, _reserve_draft(folder_fd) as draft:
+    with open_path(path.parent, create_folders=True) as folder_fd, naming(path), _reserve_draft(folder_fd) as draft:
         os.symlink(target, draft, dir_fd=folder_fd)
         _rename(folder_fd, draft, folder_fd, path.name)
 
@@ -369,4 +395,4 @@ def _flush_file_system(folder_fd: int) -> None:
         if syncfs is None:
             os.sync()
         elif syncfs(readable_fd) != 0:
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), _describe_path(folder_fd))

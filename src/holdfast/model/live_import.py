@@ -77,7 +77,7 @@ class LiveImport:
     @property
     def old_program(self) -> tuple[str, ...]:
         """The command that runs `moving/service/old_server.py` on the old server."""
-        return ("python3", "-BI", f"{self.old_folder}/run")
+        return ("python3", "-Xutf8", "-BI", f"{self.old_folder}/run")
 
 
 def live_imports_in(vault: Mapping[str, Any]) -> dict[str, LiveImport]:

@@ -53,7 +53,7 @@ _NOT_CODE = re.compile(
 )
 # A launcher configures Python by options instead of by PYTHONPATH and PYTHONSAFEPATH. An engine that the program
 # starts would inherit those environment variables, and they would break the engine's own Python scripts.
-_LAUNCHER_HEAD = f"""#!/usr/bin/python3 -BIS
+_LAUNCHER_HEAD = f"""#!/usr/bin/python3 -BISXutf8
 {MANAGED_HEADER}import os, sys
 # The link is resolved only once, so that a process never mixes two versions.
 sys.path.insert(0, os.path.realpath("{CURRENT_VERSION}"))

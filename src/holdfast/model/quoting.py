@@ -33,4 +33,4 @@ def shell_argv(script: str, *arguments: str) -> tuple[str, ...]:
 
 def python_argv(script: str, *arguments: str) -> tuple[str, ...]:
     """Return the argv of a constant Python script, with ``arguments`` as ``sys.argv[1:]``."""
-    return ("python3", "-I", "-c", script, *arguments)
+    return ("python3", "-Xutf8", "-I", "-c", script, *arguments)

@@ -24,7 +24,7 @@ trap 'rm -rf "$scratch"' EXIT
 export LC_ALL=C PATH=/usr/bin:/bin
 folders=() copies=() live_files=()
 until [ "$1" = -- ]; do folders+=("$1"); shift; done; shift
-python3 -IS -c "$0" copy "$scratch/copies" "${{folders[@]}}" > "$scratch/list" || exit 2
+python3 -Xutf8 -IS -c "$0" copy "$scratch/copies" "${{folders[@]}}" > "$scratch/list" || exit 2
 while IFS= read -rd '' path; do
     copies+=(--directory="$scratch/copies" --add-file="${{path#/}}")
     live_files+=(--exclude="${{path#/}}"{{,{",".join(sqlite_copies.SIDE_FILE_SUFFIXES)}}})

@@ -98,7 +98,7 @@ class OldServer:
     async def install(self) -> None:
         """Install or update the program and its guard. Raises RunError, WireError."""
         live_import = self._live_import
-        argv = ("python3", "-I", "-c", _UNPACK_SCRIPT, live_import.old_folder)
+        argv = ("python3", "-Xutf8", "-I", "-c", _UNPACK_SCRIPT, live_import.old_folder)
         if (output := await self.wire.run(argv, json.dumps(list_program_files()).encode())).exit_code:
             last_line = output.stderr.strip().rpartition("\n")[2]
             raise RunError(f"old server {live_import.address}: {last_line}")

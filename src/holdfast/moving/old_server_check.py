@@ -60,7 +60,14 @@ class ServerFacts:
 
 async def survey_server(wire: Wire, live_import: LiveImport) -> ServerFacts:
     """Return the facts about an old server. Raises RunError."""
-    argv = ("python3", "-I", "-c", program_source("holdfast.moving", "survey"), json.dumps(live_import.folders))
+    argv = (
+        "python3",
+        "-Xutf8",
+        "-I",
+        "-c",
+        program_source("holdfast.moving", "survey"),
+        json.dumps(live_import.folders),
+    )
     output = await wire.run(argv, timeout_s=SURVEY_TIMEOUT_S)
     try:
         facts = records.parse(ServerFacts, output.stdout)

@@ -16,6 +16,7 @@ from pathlib import Path, PurePosixPath
 
 from holdfast.design.project_folder import IGNORED_NAMES, MAX_SOURCE_FILES, FileIds
 from holdfast.host import files, records
+from holdfast.host.files import write
 from holdfast.model.stored_keys import stored_keys
 from holdfast.runner.errors import RunError
 
@@ -165,7 +166,7 @@ async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: 
         if line == ".":
             if sha256(content).hexdigest() != pending_changes[-1].new_digest:
                 break
-            (folder / pending_changes.pop().new_digest).write_bytes(content)
+            write(folder / pending_changes.pop().new_digest, content)
             content.clear()
     if pending_changes:
         raise RunError(f"{pending_changes[-1].name} has changed since it was listed; nothing was promoted: try again")

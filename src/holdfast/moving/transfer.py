@@ -171,7 +171,9 @@ async def publish(wire: Wire, folder: UploadFolder, sent_files: FileTree, unwant
 
     Returns the folder's resulting size. Raises WireError.
     """
-    argv = folder.command_inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
+    argv = folder.command_inside(
+        ("python3", "-Xutf8", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING)
+    )
     destinations = {sent_files.staged_name(name): name for name in sent_files.sizes}
     request = {"sent": destinations, "unwanted": unwanted, "attributes": sent_files.attributes}
     await _run_without_timeout(wire, argv, json.dumps(request).encode())

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Self
 
 from holdfast.host import files
+from holdfast.host.files import naming
 from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
@@ -338,7 +339,7 @@ def open_file_tree(old_files: OldUploads, scratch_parent: Path) -> Iterator[File
 
 def _unpack(upload: Upload, path: Path) -> int:
     path.parent.mkdir(parents=True, exist_ok=True)
-    with upload.open() as content, path.open("wb") as file:
+    with naming(path), upload.open() as content, path.open("wb") as file:
         shutil.copyfileobj(content, file)
     # Some programs give all files in an archive the earliest possible time. Such files keep the current time instead,
     # or else the next import would miss any change that leaves the size the same.

@@ -15,6 +15,7 @@ from holdfast.components.app.written import written_folders
 from holdfast.design.planning.first_file import LAB_VIP, MIN_SERVERS, Servers, lab_servers
 from holdfast.design.planning.software import MYSQL
 from holdfast.host import files
+from holdfast.host.files import write
 from holdfast.model.dump import Dumps, FitsColumn
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import quote_input
@@ -218,7 +219,7 @@ def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
         for name in {*site.code_files, *new_texts}:
             (temp_dir / name).parent.mkdir(parents=True, exist_ok=True)
             if name in new_texts:
-                (temp_dir / name).write_bytes(new_texts[name].encode("latin-1"))
+                write(temp_dir / name, new_texts[name].encode("latin-1"))
             else:
                 shutil.copyfile(site.folder / name, temp_dir / name)
         files.move(temp_dir, target.resolve())

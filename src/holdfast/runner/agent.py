@@ -18,7 +18,7 @@ from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
 # -S: the standard library is enough, so Python need not look for the server's packages.
-ARGV = ("python3", "-I", "-S", "-c", strip_comments(module_source(f"{_PACKAGE}.boot")))
+ARGV = ("python3", "-Xutf8", "-I", "-S", "-c", strip_comments(module_source(f"{_PACKAGE}.boot")))
 _PIECE_BYTES = 256 * 1024
 Data = dict[str, Any]
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import BinaryIO
 
+from holdfast.host.files import naming
 from holdfast.model.event import Event
 from holdfast.model.quoting import systemd_value
 from holdfast.model.recipe import Recipe, release_directories, split_release_name
@@ -117,7 +118,7 @@ async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, 
         split_source, outgoing_file = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 
         def pack_piece(piece: str) -> Path:
-            with outgoing_file.open("wb") as file:
+            with naming(outgoing_file), outgoing_file.open("wb") as file:
                 pack([split_source.pieces[piece]], file)
             return outgoing_file
 

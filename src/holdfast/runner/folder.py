@@ -20,6 +20,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.files import naming
 from holdfast.model.aliases import respell_command
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import OPERATOR_SECRET_PREFIX
@@ -113,7 +114,7 @@ def vault_lock(folder: Path) -> Iterator[None]:
 def named_lock(path: Path, command: str, hint: str = "") -> Iterator[None]:
     """Hold a lock file in a state folder. Raises LockedError, which names the holder and ends with ``hint``."""
     _create(path.parent)
-    with open(path, "a+", opener=_open_private) as file:
+    with naming(path), open(path, "a+", opener=_open_private) as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:

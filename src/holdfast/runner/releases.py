@@ -22,7 +22,7 @@ from typing import Any, BinaryIO
 
 from holdfast.design.release_records import AFTER_1_0_KEY, AFTER_1_1_KEY, TRIED_KEY, release_file
 from holdfast.host.errors import HostError
-from holdfast.host.files import move, remove, replace, temporary_folder
+from holdfast.host.files import move, naming, remove, replace, temporary_folder, write
 from holdfast.model.recipe import split_release_name
 from holdfast.runner.errors import RunError
 from holdfast.runner.folder import claim
@@ -98,7 +98,7 @@ class Releases:
             if not self._path(piece).exists():
                 with self.open_new_archive(piece) as destination:
                     pack([file], destination)
-        (folder / PIECES).write_text(json.dumps(split_source.names))
+        write(folder / PIECES, json.dumps(split_source.names))
         return ((PIECES, folder / PIECES, 0o644), *split_source.other_files)
 
     @contextmanager
@@ -110,7 +110,7 @@ class Releases:
         with temporary_folder(path.parent.resolve()) as folder:
             temp_path = folder / path.name
             temp_path.touch(0o600)
-            with temp_path.open("wb") as file:
+            with naming(path), temp_path.open("wb") as file:
                 yield file
             remove(self._checksum_file(digest).resolve())
             move(temp_path, folder.with_name(path.name))
@@ -282,7 +282,7 @@ def split_tree(tree: Tree, folder: Path) -> SplitTree:
     for name, members in group_into_bundles(sizes).items():
         bundle_path = folder / PurePath(name).name
         # The bundle is not compressed here. Most bundles are in the store already, so only their hash is needed.
-        with tarfile.open(bundle_path, "w") as tar:
+        with naming(bundle_path), tarfile.open(bundle_path, "w") as tar:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))
     piece_by_path = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}

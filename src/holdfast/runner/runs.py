@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import files
+from holdfast.host.files import naming
 from holdfast.model.event import Event
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
@@ -79,7 +80,7 @@ class Run:
     def append_event(self, event: Event) -> None:
         """Append an event to ``journal.jsonl``."""
         data = {"at": datetime.now(UTC).isoformat(timespec="milliseconds"), "text": event.text}
-        with (self.folder / "journal.jsonl").open("a") as file:
+        with naming(self.folder), (self.folder / "journal.jsonl").open("a") as file:
             file.write(json.dumps(data) + "\n")
 
     def write(self, name: str, data: Any) -> None:
@@ -92,7 +93,7 @@ class Run:
 
     def end(self, result: str) -> None:
         """Flush the events to disk, then write the run's result."""
-        with (self.folder / "journal.jsonl").open("a") as file:
+        with naming(self.folder), (self.folder / "journal.jsonl").open("a") as file:
             os.fsync(file.fileno())
         self.write("result.json", {"ended": datetime.now(UTC).isoformat(timespec="milliseconds"), "result": result})
 

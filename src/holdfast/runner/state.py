@@ -20,6 +20,7 @@ from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.host import files
+from holdfast.host.files import write
 from holdfast.model.aliases import respell_command
 from holdfast.model.backup import STATE_FOLDER
 from holdfast.model.parts import Directory
@@ -156,7 +157,7 @@ def _is_private(design: Design, host: str) -> bool:
 
 def _pack_current(folder: Path, manifest: Mapping[str, str], interim: bool) -> bytes:
     with TemporaryDirectory() as temp_dir:
-        Path(temp_dir, MANIFEST).write_text(json.dumps(manifest))
+        write(Path(temp_dir, MANIFEST), json.dumps(manifest))
         return pack_to_bytes(((MANIFEST, Path(temp_dir, MANIFEST), 0o600), *_list_small_files(folder, interim)))
 
 

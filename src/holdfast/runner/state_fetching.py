@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from holdfast.host import records
-from holdfast.host.files import move
+from holdfast.host.files import move, write
 from holdfast.model.backup import StateCopy
 from holdfast.model.parts import fill_values
 from holdfast.runner import agent, sealing
@@ -218,7 +218,7 @@ async def _install_newest(
             warnings.append(f"release {digest[:12]} was left out: no copy of it can be trusted")
     with _unpack_temporarily(current.archive, folder) as temp_dir:
         if LAYOUT in excluded and (temp_dir / LAYOUT).is_file():
-            (temp_dir / FORMER_LAYOUT).write_bytes((temp_dir / LAYOUT).read_bytes())
+            write(temp_dir / FORMER_LAYOUT, (temp_dir / LAYOUT).read_bytes())
         for name in adopt_vault(folder, read_values(temp_dir / VAULT)):
             _, layer, variable = name.split("/")
             warnings.append(f"kept this folder's change of {variable.upper()} for {layer}, which is not applied yet")

@@ -142,7 +142,8 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
     ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
     (survivor_wire,) = ctx.fleet.wires.values()
     output = await survivor_wire.run(
-        ("python3", "-I", "-c", OPEN_PORTS_SCRIPT, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S
+        ("python3", "-Xutf8", "-I", "-c", OPEN_PORTS_SCRIPT, host.address, *ports),
+        timeout_s=membership.COMMAND_TIMEOUT_S,
     )
     if output.exit_code:
         raise _unknown_state_error(host, output.stderr.strip().rpartition("\n")[2])

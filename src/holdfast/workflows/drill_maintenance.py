@@ -16,6 +16,7 @@ from holdfast.design.project_folder import ProjectFolder
 from holdfast.drills.faults.targets import is_additional_layer, members_offering
 from holdfast.drills.maintenance import ChangeCallback, Maintenance
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
+from holdfast.host.files import write
 from holdfast.model.event import Event
 from holdfast.model.parts import Effect, File
 from holdfast.model.recipe import release_name, split_release_name
@@ -179,7 +180,7 @@ class _ApplicationMaintenance:
 
     def _unpack_with_marker(self, digest: str, folder: Path) -> None:
         Releases.beside(self.file).unpack(digest, folder)
-        (folder / MARKER_FILE).write_text(GOOD_RELEASE_TEXT)
+        write(folder / MARKER_FILE, GOOD_RELEASE_TEXT)
 
 
 async def _make_complete_plan(cluster: Cluster) -> Plan:
@@ -208,4 +209,4 @@ async def _switch_over(file: Path, design: Design, component: str, on_start: Cha
 
 
 def _write_bad_release(_digest: str, folder: Path) -> None:
-    (folder / MARKER_FILE).write_text(BAD_RELEASE_TEXT)
+    write(folder / MARKER_FILE, BAD_RELEASE_TEXT)

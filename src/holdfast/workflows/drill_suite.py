@@ -23,6 +23,7 @@ from holdfast.drills.record import DrillRecord, Proof, Unsupported
 from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, derive_drill_seed
 from holdfast.host import files
+from holdfast.host.files import naming, write
 from holdfast.model.errors import UsageError
 from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, Run
@@ -157,8 +158,8 @@ def _save_drill(folder: Path, record: DrillRecord, drill: DrillRun) -> None:
     files.replace(folder.resolve() / "record.json", json.dumps(as_json(record), indent=1) + "\n")
     (folder / "journals").mkdir(exist_ok=True)
     for member, text in drill.observations.journals.items():
-        (folder / "journals" / f"{member}.log").write_text(text)
-    with (folder / "history.jsonl").open("w") as history_file:
+        write(folder / "journals" / f"{member}.log", text)
+    with naming(folder), (folder / "history.jsonl").open("w") as history_file:
         for client_path, history in drill.loads.histories.items():
             history_file.writelines(json.dumps(asdict(request) | {"path": client_path}) + "\n" for request in history)
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.files import naming
 from holdfast.host.packing import retry_on_deleted_files
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import ApplicationOptions
@@ -73,7 +74,7 @@ async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], tar
         host = next((name for name in commands if name in fleet.wires), "")
         if not host:
             raise RunError(f"no host can provide {target.name} now: holdfast status says why")
-        with target.open("wb") as file, show_transfer(target.name) as on_progress:
+        with naming(target), target.open("wb") as file, show_transfer(target.name) as on_progress:
             async for chunk in stream_compressed(fleet.wires[host], commands[host]):
                 file.write(chunk)
                 on_progress(file.tell())

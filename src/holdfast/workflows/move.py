@@ -22,6 +22,7 @@ from holdfast.design.planning.first_file import (
 )
 from holdfast.host import files
 from holdfast.host.errors import HostError
+from holdfast.host.files import write
 from holdfast.model.dump import Dumps
 from holdfast.model.errors import KnownError, UsageError
 from holdfast.model.live_import import Command
@@ -134,7 +135,7 @@ def _fetch_origin(address: Address, site: OldSite, old_path: str, dumps: Dumps) 
         )
     with tempfile.TemporaryDirectory() as temp_dir:
         dump = Path(temp_dir, f"{table}.sql")
-        dump.write_text(text)
+        write(dump, text)
         origin = wordpress.find_origin(site, InputFile(dump), dumps)
     return replace(origin, folders=tuple(sorted({*origin.folders, old_path})))
 

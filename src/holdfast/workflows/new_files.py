@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path, PurePosixPath
 
 from holdfast.design.project_folder import IGNORED_NAMES, STATE_FOLDER
+from holdfast.host.files import naming
 from holdfast.model.errors import KnownError
 
 # What a removed lab leaves in the state folder. No command takes keys or decisions from these.
@@ -29,7 +30,10 @@ def write_files(folder: Path, texts: Mapping[str, str], replaceable: Collection[
         path.parent.mkdir(parents=True, exist_ok=True)
         # A file is replaced instead of being overwritten, as it may be a hard link to another one.
         path.unlink(missing_ok=True)
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as stream:
+        with (
+            naming(path),
+            os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as stream,
+        ):
             stream.write(text)
 
 

@@ -27,7 +27,7 @@ SEARCH_TIMEOUT_S = 3600.0
 
 def has_sqlite(cluster: Cluster, folders: Iterable[UploadFolder]) -> bool:
     """Return whether a local one of the ``folders`` holds an SQLite database on a reachable host. Raises RunError."""
-    argv = ("python3", "-IS", "-c", module_source(sqlite_copies.__name__), "find", ".")
+    argv = ("python3", "-Xutf8", "-IS", "-c", module_source(sqlite_copies.__name__), "find", ".")
     local_folders = [folder for folder in folders if not folder.is_shared]
 
     async def search() -> bool:

@@ -271,7 +271,7 @@ def _session_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
 
 def _exhaust_sessions(context: Context) -> Injection:
     evidence = Evidence(_psql_command(context, _COUNT_SESSIONS), read_sessions)
-    argv = ("python3", "-c", _EXHAUST_SESSIONS, f"port={own_names(context).port}")
+    argv = ("python3", "-Xutf8", "-c", _EXHAUST_SESSIONS, f"port={own_names(context).port}")
     return run_transient_unit(context.host.name, _SESSIONS_UNIT, ("--uid=postgres",), argv, evidence)
 
 

@@ -147,7 +147,7 @@ def history(context: Context) -> History:
     # version installed. That code imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0,
     # from the working directory `LIBRARY`. flock waits for any backfill left running by an interrupted apply.
     environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
-    python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
+    python = (*environment, "python3", "-Xutf8", "-Bs", "-c", program_source(__package__, "upkeep"))
     locked = ("runuser", "-u", NAME, "--", "flock", ARCHIVE)
     salvage = (*locked, MAINTENANCE_PROGRAM, FOLDER, LogsOptions.of(context.layer).keep.removesuffix("d"))
     return History(

@@ -51,7 +51,7 @@ After=remote-fs.target
 StartLimitIntervalSec=0
 
 [Service]
-ExecStart={python} -BI {folder}/run guard
+ExecStart={python} -Xutf8 -BI {folder}/run guard
 Restart=always
 RestartSec=1
 
@@ -91,7 +91,7 @@ class Session:
         expires_at_s, entries = time.time() + valid_s, []
         sudo = "sudo -n " if self._site.load("setup")["uid"] else ""
         for host, fields in grants.items():
-            grant, command = Grant(**fields), f"{sudo}python3 -BI {self._site.folder}/run serve {host}"
+            grant, command = Grant(**fields), f"{sudo}python3 -Xutf8 -BI {self._site.folder}/run serve {host}"
             entries.append(format_key_line(grant.public_key, command, expires_at_s, grant.address, grant.tunnel))
         self._site.store("access", {"grants": grants, "expires_at_s": expires_at_s})
         self._site.set_keys(entries)

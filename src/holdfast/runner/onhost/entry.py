@@ -52,5 +52,10 @@ def _answer(request: Data) -> None:
         except (HostError, NoAnswerError) as failure:
             emit_event(event="failed", reason=str(failure))
         except Exception as error:
-            is_disk_full = isinstance(error, OSError) and error.errno == errno.ENOSPC
-            emit_event(event="failed", reason=DISK_FULL if is_disk_full else f"{type(error).__name__}: {error}")
+            emit_event(event="failed", reason=_describe_error(error))
+
+
+def _describe_error(error: Exception) -> str:
+    if isinstance(error, OSError) and error.errno == errno.ENOSPC:
+        return f"{error.filename}: {DISK_FULL}" if error.filename else DISK_FULL
+    return f"{type(error).__name__}: {error}"

@@ -89,7 +89,7 @@ def arm(folder: Path, request: Data) -> None:
 
 def start_switch(folder: Path) -> None:
     """Start the switch so that it survives the end of the SSH connection and the OOM killer."""
-    command = ["python3", "-I", "-S", str(folder / "switch.py"), str(folder)]
+    command = ["python3", "-Xutf8", "-I", "-S", str(folder / "switch.py"), str(folder)]
     if SYSTEMD.is_dir():
         unit = f"--unit=holdfast-undo-{folder.name}"
         options = ["--property=OOMScoreAdjust=-1000", "--description=Undo a drill's fault"]

@@ -73,7 +73,16 @@ def _copy_databases(application: Application, wrapper: tuple[str, ...], copies: 
     files.make_folder(copies, 0o700, owner.st_uid, owner.st_gid)
     as_user = ("setpriv", f"--reuid={owner.st_uid}", f"--regid={owner.st_gid}", "--clear-groups", "--no-new-privs")
     as_owner = container_root_prefix(owner.st_uid) if owner.st_uid >= FIRST_ID else as_user
-    program = ("python3", "-IS", "-c", Path(sqlite_copies.__file__).read_text(), "copy", str(copies), *folders)
+    program = (
+        "python3",
+        "-Xutf8",
+        "-IS",
+        "-c",
+        Path(sqlite_copies.__file__).read_text(),
+        "copy",
+        str(copies),
+        *folders,
+    )
     commands.output((*wrapper, *as_owner, *program), DATA_STALL, stdout=commands.DEVNULL)
     # Paths that the application's process prints could be anywhere, so list the copies instead.
     paths = (f"{directory}/{name}" for directory, _, names in os.walk(copies) for name in names)
