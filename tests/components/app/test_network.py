@@ -81,7 +81,7 @@ def test_an_image_may_listen_on_the_port_of_its_database() -> None:
 def test_a_taken_port_on_the_hosts_has_a_way_out() -> None:
     port = port_of(build_spec(text_of(image("wiki"))).layers["wiki"])
     plain = f"blog: {{kind: app, source: blog, command: blog, domains: [blog.example.org], port: {port}}}"
-    taken = f"port: 80, host_port: {port_of(build_design(text_of(plain)).spec.of_kind('app')[0])}"
+    taken = f"port: 80, host_port: {port}"
     assert "set host_port of layer wiki to another port" in refused(text_of(plain, image("wiki", taken)))
     design = build_design(text_of(plain, image("wiki", "port: 80, host_port: 9001")))
     assert " 9001:80 " in unit(design, "wiki", "app-wiki.service")
