@@ -9,6 +9,7 @@ from holdfast.host.waiting import wait_until
 from holdfast.model.member import Member
 from holdfast.model.memory_budget import LIMIT_FILE, PROGRAM
 from holdfast.runner import agent
+from holdfast.runner.onhost.requests import OBSERVE
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.probing import probe_entry
 
@@ -77,7 +78,7 @@ def test_valkey_gets_its_share_and_starts_with_it_again(site: LabCluster) -> Non
 
     def has_share(host: str) -> bool:
         info = site.design.components["valkey"].probes(site.design.contexts[Member("valkey", host)])[0].collect
-        request = agent.encode_request("observe", {"probes": [probe_entry(info)]}).decode()
+        request = agent.encode_request(OBSERVE, {"probes": [probe_entry(info)]}).decode()
         return line in json.loads(site.inside(host, *agent.ARGV, stdin=request))["answer"]["k"]["stdout"].split()
 
     wait_until("the size", lambda: has_share("b") and has_share("c"), 30)

@@ -9,6 +9,7 @@ import pytest
 from holdfast.audit import ports, tls
 from holdfast.runner import agent
 from holdfast.runner.onhost.connect import OPEN, try_connections
+from holdfast.runner.onhost.requests import CONNECT
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
@@ -23,7 +24,7 @@ def taken(cluster: LabCluster, source: str, targets: Iterable[ports.Target]) -> 
     """Which of these addresses and ports take a connection from a machine, or from this computer for ""."""
     if not source:
         return {target for target, how in try_connections(list(targets)).items() if how == OPEN}
-    asked = agent.encode_request("connect", {"targets": list(targets)}).decode()
+    asked = agent.encode_request(CONNECT, {"targets": list(targets)}).decode()
     said = json.loads(cluster.inside(source, *agent.ARGV, stdin=asked, timeout_s=300).splitlines()[-1])
     return {(address, port) for address, port, how in said["answer"]["outcomes"] if how == OPEN}
 

@@ -15,6 +15,7 @@ from tests.support.rules import must_be_empty
 
 # `python -m holdfast` stands right of everything: it only calls the command line.
 ORDER = (
+    "catalog",
     "model",
     "host",
     "components",

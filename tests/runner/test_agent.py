@@ -12,6 +12,7 @@ import asyncssh
 import pytest
 
 from holdfast.runner import agent
+from holdfast.runner.onhost.requests import CONNECT, OBSERVE
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, Wire, WireError, single_chunk
 from tests.support.probing import shell_entry
@@ -62,7 +63,7 @@ async def here(folder: Path) -> AsyncIterator[Wire]:
 
 async def says(wire: Wire, script: str) -> str:
     probe = shell_entry(script)
-    return str((await agent.ask(wire, "observe", {"probes": [probe]}))["k"]["stdout"])
+    return str((await agent.ask(wire, OBSERVE, {"probes": [probe]}))["k"]["stdout"])
 
 
 @pytest.mark.slow
@@ -70,7 +71,7 @@ def test_one_helper_answers_one_request_after_the_other(tmp_path: Path) -> None:
     async def story() -> None:
         async with here(tmp_path) as wire:
             helper = int(await says(wire, HELPER))
-            assert await agent.ask(wire, "connect", {"targets": []}) is not None
+            assert await agent.ask(wire, CONNECT, {"targets": []}) is not None
             assert int(await says(wire, HELPER)) == helper
             assert os.getpriority(os.PRIO_PROCESS, helper) == os.getpriority(os.PRIO_PROCESS, 0)
 
@@ -108,7 +109,7 @@ def test_a_failed_request_with_input_logs_no_traceback(tmp_path: Path, caplog: p
         async with here(tmp_path) as wire:
             # The traceback keeps the unfinished generators alive until asyncio shuts down.
             with pytest.raises(agent.HelperError) as failure:
-                await agent.ask(wire, "connect", {}, single_chunk(b""))
+                await agent.ask(wire, CONNECT, {}, single_chunk(b""))
         raise failure.value
 
     with pytest.raises(agent.HelperError):

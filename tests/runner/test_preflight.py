@@ -33,6 +33,7 @@ from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, inspect_hosts
 from holdfast.runner.onhost import facts as gathering
 from holdfast.runner.onhost import sources
+from holdfast.runner.onhost.echo import ECHO
 from holdfast.runner.onhost.reach import NO_ANSWER, Prober
 from holdfast.runner.preflight import machine, network, system
 from holdfast.runner.preflight.examine import judge_hosts, judge_network
@@ -350,7 +351,7 @@ def test_a_host_echoes_to_the_preflight_alone_until_it_is_told_to_stop(protocol:
             yield b"\n"
 
         request = {"host": "a", "token": "token", "ports": [(protocol, target.port)], "hidden_ports": [target.port]}
-        events = agent.events(LocalWire(), "echo", request, talk())
+        events = agent.events(LocalWire(), ECHO, request, talk())
         await anext(events)
         with pytest.raises(TimeoutError if protocol == "tcp" else ConnectionRefusedError):
             socket.create_connection((target.address, target.port), 0.2)

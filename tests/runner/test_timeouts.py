@@ -41,6 +41,7 @@ from holdfast.runner.errors import UnreachableError
 from holdfast.runner.onhost import act, connect, look, processes, survey
 from holdfast.runner.onhost.processes import NoAnswerError
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import LOOK
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
 from tests.support.probing import collect, probe_entry, shell_entry
@@ -182,7 +183,7 @@ def test_a_port_that_answered_while_we_did_not_run_is_not_silent() -> None:
 @pytest.mark.skipif(os.geteuid() != 0, reason="once there is a lab, only root can look for a ledger")
 def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
     request = {"parts": [{"kind": "step", "key": "step:s", "unless": ["sh", "-c", "exit 124"]}]}
-    done = subprocess.run(agent.ARGV, input=agent.encode_request("look", request), capture_output=True, timeout=60)
+    done = subprocess.run(agent.ARGV, input=agent.encode_request(LOOK, request), capture_output=True, timeout=60)
     assert json.loads(done.stdout)["reason"].startswith("sh -c timed out twice")
 
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from holdfast.model.probes import Call, command
 from holdfast.runner import agent
+from holdfast.runner.onhost.requests import OBSERVE
 
 
 def probe_entry(call: Call, timeout_s: float = 30, key: str = "k") -> dict[str, Any]:
@@ -27,7 +28,7 @@ def shell_entry(script: str, timeout_s: float = 30, key: str = "k") -> dict[str,
 
 def collect(call: Call, timeout_s: float = 30) -> Any:
     """Return a collector's answer from a bare Python, which has only the modules that the request carries."""
-    request = agent.encode_request("observe", {"probes": [probe_entry(call, timeout_s)]})
+    request = agent.encode_request(OBSERVE, {"probes": [probe_entry(call, timeout_s)]})
     result = subprocess.run(agent.ARGV, input=request, capture_output=True, timeout=60)
     assert not result.stderr
     return json.loads(result.stdout)["answer"]["k"]

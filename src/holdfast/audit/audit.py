@@ -16,6 +16,7 @@ from holdfast.model.finding import Finding
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Fleet, run_on_hosts
+from holdfast.runner.onhost.audit import AUDIT, AuditRequest
 from holdfast.wire.base import Wire
 
 # The check that is reported as incomplete if a query fails on a server, by the query's name. The query "debians"
@@ -75,7 +76,7 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, ca_
 
 
 async def _fetch_facts(design: Design, host: str, wire: Wire) -> AuditFacts:
-    answer = await agent.ask(wire, "audit", {"secrets": sorted(access.secret_files(design, host))})
+    answer = await agent.ask(wire, AUDIT, AuditRequest(secrets=sorted(access.secret_files(design, host))))
     try:
         return records.load(AuditFacts, answer)
     except records.MalformedError as error:

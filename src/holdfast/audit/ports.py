@@ -20,6 +20,7 @@ from holdfast.model.finding import Finding, Severity
 from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.onhost.connect import OPEN, try_connections
+from holdfast.runner.onhost.requests import CONNECT, ConnectRequest
 from holdfast.wire.base import Wire
 
 CHECK_NAME = "open ports"
@@ -122,7 +123,7 @@ async def scan_ports(
     known_ports = {port for host_ports in listening_ports.values() for port in host_ports}
 
     async def scan_from_host(host: str, wire: Wire) -> frozenset[Target]:
-        answer = await agent.ask(wire, "connect", {"targets": targets[host]})
+        answer = await agent.ask(wire, CONNECT, ConnectRequest(targets=targets[host]))
         return frozenset((address, port) for address, port, outcome in answer["outcomes"] if outcome == OPEN)
 
     def scan_from_outside() -> frozenset[Target]:

@@ -20,6 +20,7 @@ from holdfast.model.fault import Injection
 from holdfast.model.parts import Unit
 from holdfast.model.stored_keys import stored_keys
 from holdfast.runner import agent
+from holdfast.runner.onhost.usage import USAGE, UsageRequest
 from holdfast.wire.base import Wire
 
 INITIAL_RATE_PER_S = 20.0
@@ -110,10 +111,10 @@ class CapacityTest:
         """Measure a host's usage until ``finished_event`` is set."""
         wire = self._wires[host]
         samples: list[tuple[Activity, ...]] = []
-        before = await agent.ask(wire, "usage", {})
+        before = await agent.ask(wire, USAGE, UsageRequest())
         while not finished_event.is_set():
             samples.append(await self._sample_activities(host, wire))
-        return usage_between(host, before, await agent.ask(wire, "usage", {}), average_activities(samples))
+        return usage_between(host, before, await agent.ask(wire, USAGE, UsageRequest()), average_activities(samples))
 
     async def _sample_activities(self, host: str, wire: Wire) -> tuple[Activity, ...]:
         """Watch the database sessions on ``host`` for `SAMPLE_S`, and return the statements that they run."""

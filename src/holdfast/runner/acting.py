@@ -7,7 +7,6 @@ A *part* is one item on a server, such as a package, file or unit.
 import asyncio
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any
 
 from holdfast import __version__
 from holdfast.model.grouping import group_by_key
@@ -18,6 +17,7 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
+from holdfast.runner.onhost.requests import ACT, LOOK, ActRequest, LookRequest
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
 
@@ -59,8 +59,8 @@ async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:
 
     async def install_on_host(member: Member, program: Program) -> None:
         # A "look" request compares parts with their state on the host, and changes nothing.
-        request = {"parts": [serialize_for_look(program, {})], "partial": True}
-        answer = await ctx.ask(member.host, "look", request)
+        request: LookRequest = {"parts": [serialize_for_look(program, {})], "partial": True}
+        answer = await ctx.ask(member.host, LOOK, request)
         if answer["states"][key_of(program)]["state"] != "same":
             await act_on_hosts(ctx, {member: [program]})
 
@@ -106,16 +106,16 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
         raise RunError(f"{host}: {error}") from error
 
 
-async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
+async def act(ctx: RunContext, host: str, wire: Wire, request: ActRequest) -> None:
     """Have a host make the changes in ``request`` (see `onhost/act.py`), and report its progress to the operator.
 
     Raises RunError with the host and the reason. If the failure occurred while a unit was being started, the message
     includes the last error from that unit's journal.
     """
-    full_request = {"remove": [], "stop": [], "members": [], "vault": ctx.vault_id, "version": __version__} | request
+    defaults: ActRequest = {"remove": [], "stop": [], "members": [], "vault": ctx.vault_id, "version": __version__}
     starting_unit = ""
     try:
-        async for event in agent.events(wire, "act", full_request):
+        async for event in agent.events(wire, ACT, defaults | request):
             starting_unit = event.get("unit", "")
             if event["event"] in ("unit", "step", "note"):
                 # A note has a text, a unit has an action such as "restart", and a step has a name.

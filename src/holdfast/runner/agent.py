@@ -1,6 +1,6 @@
 """Call a *helper* on a server, with one round trip per request.
 
-A helper is a module of `runner/onhost/`. Its source is sent along with each request.
+A helper is a module of `runner/onhost/`, or of a feature's `service/`. Its source is sent along with each request.
 """
 
 import base64
@@ -14,6 +14,8 @@ from typing import Any
 from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
 from holdfast.model.programs import module_source, strip_comments, with_imports
+from holdfast.runner.onhost.protocol import Helper, RequestT
+from holdfast.runner.onhost.requests import DATA_COMMAND, DataCommandRequest
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
@@ -33,7 +35,7 @@ def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> dict[str
     ``collectors`` are the modules whose functions collect the data for the request's probes. No other modules are
     sent, because requests are frequent and must be cheap. Parent packages are sent as empty modules.
     """
-    roots = (*collectors, f"{_PACKAGE}.{helper}", f"{_PACKAGE}.entry")
+    roots = (*collectors, helper, f"{_PACKAGE}.entry")
     needed = dict.fromkeys(name for root in roots for name in with_imports(root))
     packages = {name.rsplit(".", depth)[0] for name in needed for depth in range(1, name.count(".") + 1)}
     return dict.fromkeys(sorted(packages), "") | {name: module_source(name) for name in needed}
@@ -49,24 +51,20 @@ def _pack(data: Data) -> bytes:
     return base64.b64encode(zlib.compress(json.dumps(data).encode(), 1))
 
 
-def read_helper_source(name: str) -> str:
-    """Return the source of a helper module."""
-    return module_source(f"{_PACKAGE}.{name}")
-
-
-def encode_request(helper: str, request: Data, keep_running: bool = False) -> bytes:
+def encode_request(helper: Helper[RequestT], request: RequestT, keep_running: bool = False) -> bytes:
     """Encode a request as one line for the server's stdin, which `runner/onhost/boot.py` reads.
 
     With ``keep_running``, the helper waits for another request after it has answered this one.
     """
     # A probe names its function as MODULE:FUNCTION.
-    collectors = {probe["collect"]["function"].partition(":")[0] for probe in request.get("probes", ())}
-    arguments = {"request": {"ask": helper} | request, "keep_running": keep_running}
-    return b"%s %s\n" % (_pack_modules(helper, tuple(sorted(collectors))), _pack(arguments))
+    fields: Data = {"ask": helper.name, "module": helper.module, **request}
+    collectors = {probe["collect"]["function"].partition(":")[0] for probe in fields.get("probes", ())}
+    arguments = {"request": fields, "keep_running": keep_running}
+    return b"%s %s\n" % (_pack_modules(helper.module, tuple(sorted(collectors))), _pack(arguments))
 
 
 async def events(
-    wire: Wire, helper: str, request: Data, stream: AsyncIterable[bytes] | None = None
+    wire: Wire, helper: Helper[RequestT], request: RequestT, stream: AsyncIterable[bytes] | None = None
 ) -> AsyncGenerator[Data]:
     """Send a request and yield the server's events as they arrive. ``stream`` follows the request on stdin.
 
@@ -88,7 +86,9 @@ async def events(
         raise WireError("the helper on the server exited without an answer")
 
 
-async def ask(wire: Wire, helper: str, request: Data, stream: AsyncIterable[bytes] | None = None) -> Data:
+async def ask(
+    wire: Wire, helper: Helper[RequestT], request: RequestT, stream: AsyncIterable[bytes] | None = None
+) -> Data:
     """Send a request and return its answer. See `events` for the arguments and errors."""
     answer: Data = {}
     async for event in events(wire, helper, request, stream):
@@ -99,7 +99,7 @@ async def ask(wire: Wire, helper: str, request: Data, stream: AsyncIterable[byte
 async def run_data_command(wire: Wire, argv: Sequence[str], stdin: str = "") -> Output:
     """Run a command whose duration depends on the amount of data, until it ends or stalls. Raises WireError."""
     try:
-        answer = await ask(wire, "data_command", {"argv": list(argv), "stdin": stdin})
+        answer = await ask(wire, DATA_COMMAND, DataCommandRequest(argv=list(argv), stdin=stdin))
     except HelperError as error:
         raise WireError(str(error)) from error
     return Output(answer["exit_code"], answer["stdout"], answer["stderr"])

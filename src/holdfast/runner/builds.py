@@ -3,7 +3,7 @@
 import base64
 from collections.abc import Mapping
 from contextlib import ExitStack
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import BinaryIO
@@ -18,6 +18,7 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.build import FOLDER
 from holdfast.runner.onhost.pieces import PIECE_NAME_PATTERN
+from holdfast.runner.onhost.requests import BUILD, BuildRequest
 from holdfast.runner.plan import redact_secrets
 from holdfast.runner.releases import Releases, SplitTree, Tree, is_piece, pack, pack_to_bytes, pieces_of, split_tree
 from holdfast.runner.send_archive import EventCallback, send_pieces
@@ -59,13 +60,9 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     release_digest, dependencies_digest = split_release_name(job.release)
     digests = {"release": release_digest, "dependencies": dependencies_digest}
     missing_outputs = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
-    selection = {"outputs": missing_outputs, "known_pieces": sorted(job.known_pieces)}
     release_dir, dependencies_dir = release_directories(job.recipe.home, job.release)
-    folders = {"release_dir": release_dir, "dependencies_dir": dependencies_dir}
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
     secret_names = {text: name for name, text in job.secret_variables.items()}
-    request = asdict(job.recipe) | folders | selection | {"secret_variables": environment}
-    request |= {"first_id": job.first_id, "rules": job.rules}
     with ExitStack() as stack:
         # Each file enters the store when it is closed, and ExitStack closes them in reverse order. The release is
         # opened first, so it appears in the store only after all of its pieces.
@@ -75,8 +72,26 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
             source = job.source if "release" in missing_outputs else ()
             split_source = await _send_pieces(host, wire, source_folder, source, report)
             source_archive = pack_to_bytes(split_source.other_files)
-            request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
-            async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
+            request = BuildRequest(
+                home=job.recipe.home,
+                packages=list(job.recipe.packages),
+                install=list(job.recipe.install),
+                inputs=dict(job.recipe.inputs),
+                finish=list(job.recipe.finish),
+                environment=dict(job.recipe.environment),
+                on_server=job.recipe.on_server,
+                secret_variables=environment,
+                first_id=job.first_id,
+                rules=job.rules,
+                outputs=missing_outputs,
+                release_dir=release_dir,
+                dependencies_dir=dependencies_dir,
+                known_pieces=sorted(job.known_pieces),
+                source=source_folder,
+                pieces=dict(split_source.names),
+                size_bytes=len(source_archive),
+            )
+            async for event in agent.events(wire, BUILD, request, single_chunk(source_archive)):
                 if event["event"] == "data":
                     # The name of an output or of a piece.
                     name: str = event["part"]

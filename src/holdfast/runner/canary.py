@@ -9,6 +9,7 @@ from holdfast.model.canary import Canary, Verdict
 from holdfast.model.storage import OffsiteStorage, offsite_folder_of, repositories
 from holdfast.runner import agent
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.onhost.canary import CANARY, CanaryRequest
 from holdfast.wire.base import Wire, WireError
 
 
@@ -26,16 +27,18 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
         attempts = []
         for repository in repositories(site_spec, backup_layer):
             if repository.offsite:
-                target = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site_spec)}
                 # The names of a repository's key files begin with its number and a dot. Send that path prefix.
-                request = target | {"keys": f"{key_folders[host]}/{repository.number}."}
+                keys = f"{key_folders[host]}/{repository.number}."
+                request = CanaryRequest(
+                    storage=repository.offsite.model_dump(), folder=offsite_folder_of(site_spec), keys=keys
+                )
                 attempts.append(_try_canary(repository.offsite, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
 
-async def _try_canary(storage: OffsiteStorage, host: str, wire: Wire, request: agent.Data) -> Canary:
+async def _try_canary(storage: OffsiteStorage, host: str, wire: Wire, request: CanaryRequest) -> Canary:
     try:
-        result = await agent.ask(wire, "canary", request)
+        result = await agent.ask(wire, CANARY, request)
     except (agent.HelperError, WireError) as error:
         return Canary(storage.location, host, Verdict.UNKNOWN, str(error), storage.deletable)
     return Canary(storage.location, host, Verdict(result["verdict"]), result["reason"], storage.deletable)

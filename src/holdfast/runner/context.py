@@ -10,6 +10,7 @@ from holdfast.model.member import Member
 from holdfast.runner import agent
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
+from holdfast.runner.onhost.protocol import Helper, RequestT
 from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
 
@@ -49,7 +50,7 @@ class RunContext:
         members = (member for name in components for member in self.design.members_of(name))
         return tuple(member for member in members if member.host in self.fleet.wires)
 
-    async def ask(self, host: str, helper: str, request: agent.Data) -> agent.Data:
+    async def ask(self, host: str, helper: Helper[RequestT], request: RequestT) -> agent.Data:
         """Send a request to a host and return the answer; see `agent.ask`. Raises RunError."""
         try:
             return await agent.ask(self.fleet.wires[host], helper, request)

@@ -7,7 +7,6 @@ begins; see `gate.py`.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, dropwhile
-from typing import Any
 
 from holdfast import __version__
 from holdfast.design.design import Design
@@ -32,6 +31,7 @@ from holdfast.runner.gate import (
     wait_until_idle,
 )
 from holdfast.runner.key_pairs import ensure_key_pairs
+from holdfast.runner.onhost.requests import ActRequest
 from holdfast.runner.plan import FOREIGN_KEY_PREFIX, Change, Plan, member_changes
 from holdfast.runner.remote_tasks import carry_out, run_once
 
@@ -68,7 +68,7 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
     # Once for all hosts and applications, so that these waits do not add up.
     await gate.wait_until_stable(ctx, _started_applications(ctx, plan))
     other_removals = [change for change in removals if change.member.component not in separate_names]
-    await _remove_obsolete(ctx, other_removals, design=ctx.design.digest, design_version=__version__)
+    await _remove_obsolete(ctx, other_removals, is_last=True)
 
 
 def _started_applications(ctx: RunContext, plan: Plan) -> list[Member]:
@@ -380,10 +380,11 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
     return await carry_out(ctx, component.leading.switchover(ctx.design.contexts[member], successor))
 
 
-async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], **ledger_entries: str) -> None:
-    """Remove files and units that the design no longer has. Each host adds ``ledger_entries`` to its ledger."""
+async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], is_last: bool = False) -> None:
+    """Remove files and units that the design no longer has. With ``is_last``, the ledgers record the design."""
+    ledger_entries: ActRequest = {"design": ctx.design.digest, "design_version": __version__} if is_last else {}
 
-    def make_request(host: str) -> dict[str, Any]:
+    def make_request(host: str) -> ActRequest:
         keys = [change.key for change in removals if change.member.host == host]
         return {
             "remove": [key.removeprefix("file:") for key in keys if key.startswith("file:")],

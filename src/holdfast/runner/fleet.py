@@ -25,6 +25,7 @@ from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.manifest import is_on_servers, serialize_for_look
+from holdfast.runner.onhost.requests import LOOK, OBSERVE, SURVEY, LookRequest, ObserveRequest, SurveyRequest
 from holdfast.runner.plan import HostState
 from holdfast.runner.preflight.system import explain_failure
 from holdfast.wire.base import Wire, WireError
@@ -109,9 +110,11 @@ async def inspect_hosts(
         ]
         # Only a full inspection looks for services that Holdfast does not manage but that occupy the design's units
         # or ports. Such services matter only before the first change, and partial inspections come later.
-        scope = {"claims": claimed_units_and_ports(design, host)} if only_members is None else {"partial": True}
+        request: LookRequest = {"parts": parts, "partial": only_members is not None}
+        if only_members is None:
+            request["claims"] = claimed_units_and_ports(design, host)
         try:
-            answer = await agent.ask(wire, "look", {"parts": parts} | scope)
+            answer = await agent.ask(wire, LOOK, request)
         except (WireError, HelperError):
             await explain_failure(host, wire, design.spec.debian)
             raise
@@ -147,7 +150,9 @@ async def observe(
 
     async def observe_host(host: str, wire: Wire) -> dict[Member, Reading]:
         members = _select_members(design, host, only_members)
-        answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, RETRY_TIMEOUT_FACTOR)})
+        answer = await agent.ask(
+            wire, OBSERVE, ObserveRequest(probes=probes_to_run(design, members, RETRY_TIMEOUT_FACTOR))
+        )
         return readings_of(design, members, answer)
 
     answers, failures = await run_on_hosts(fleet, observe_host)
@@ -178,9 +183,9 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
         archives = [
             (member, part) for member in members for part in design.parts[member] if isinstance(part, Archive)
         ]
-        request: Data = {"probes": probes_to_run(design, members), "packages": packages}
-        request["archives"] = {part.path: part.beside for _, part in archives}
-        answer = await agent.ask(wire, "survey", request)
+        beside_by_path = {part.path: part.beside for _, part in archives}
+        request = SurveyRequest(probes=probes_to_run(design, members), packages=packages, archives=beside_by_path)
+        answer = await agent.ask(wire, SURVEY, request)
         readings = readings_of(design, members, answer["probes"])
         for member, member_units in units.items():
             if member_units.keys() & answer["outdated"].keys():

@@ -23,6 +23,7 @@ from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
 from holdfast.runner.journals import search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
+from holdfast.runner.onhost.requests import DISK_TRAFFIC, DiskTrafficRequest
 from holdfast.wire.base import WireError
 
 # How long a changed member may stay unhealthy without making progress, unless `--timeout` is given.
@@ -125,7 +126,7 @@ async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) 
             continue
         if progress.done_bytes is None and (wire := ctx.fleet.wires.get(member.host)):
             with suppress(WireError, agent.HelperError):
-                answer = await agent.ask(wire, "disk_traffic", {"units": _probed_units(ctx, member)})
+                answer = await agent.ask(wire, DISK_TRAFFIC, DiskTrafficRequest(units=_probed_units(ctx, member)))
                 progress = replace(progress, done_bytes=answer["disk_bytes"])
         progress_by_member[member.name] = progress
     return progress_by_member

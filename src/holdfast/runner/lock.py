@@ -10,6 +10,7 @@ from holdfast.runner.agent import Data
 from holdfast.runner.errors import LockedError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.folder import describe_owner, named_lock, owner_record
+from holdfast.runner.onhost.requests import HOLD, HoldRequest
 from holdfast.runner.vault import FOLDER
 from holdfast.runner.version import refuse_newer
 from holdfast.wire.base import Wire
@@ -35,7 +36,7 @@ async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
 
 @asynccontextmanager
 async def _hold_lock(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
-    lines = wire.lines(agent.ARGV, heartbeats(agent.encode_request("hold", {"owner": owner_record(command)})))
+    lines = wire.lines(agent.ARGV, heartbeats(agent.encode_request(HOLD, HoldRequest(owner=owner_record(command)))))
     answer = agent.parse_event(await anext(lines))["answer"]
     async with aclosing(lines):
         if not answer["held"]:

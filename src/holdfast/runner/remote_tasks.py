@@ -15,6 +15,7 @@ from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import observe_members, wait_for
+from holdfast.runner.onhost.requests import TASK, TaskRequest
 from holdfast.runner.onhost.task import RESET_FAILED_ARGV
 from holdfast.wire.base import WireError
 
@@ -29,7 +30,9 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
         return False
     ctx.report(task.description)
     await _run_task(
-        ctx, task.member.host, task.description, task.argv, timeout_s=task.timeout_s, low_priority=task.low_priority
+        ctx,
+        task.member.host,
+        TaskRequest(what=task.description, argv=task.argv, timeout_s=task.timeout_s, low_priority=task.low_priority),
     )
     await wait_for(ctx, members, task.pending)
     return True
@@ -40,26 +43,27 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
     ctx.report(f"{member.host}: {part.argv[-1]}")
     description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
     await _run_task(
-        ctx, member.host, description, part.argv, timeout_s=part.timeout_s, low_priority=False, stream_output=True
+        ctx,
+        member.host,
+        TaskRequest(
+            what=description, argv=part.argv, timeout_s=part.timeout_s, low_priority=False, stream_output=True
+        ),
     )
 
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
     """Wait for a task that is still running on a host after its operation was interrupted. Raises RunError."""
     ctx.report(f"{host}: an interrupted run began a task at {task['since']}, and it is still running: {task['what']}")
-    await _run_task(ctx, host, description=task["what"], argv=())
+    await _run_task(ctx, host, TaskRequest(what=task["what"], argv=()))
 
 
-async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[str, ...], **options: object) -> None:
-    """Start ``argv`` as a task on a host, and report its output until it ends.
-
-    If ``argv`` is empty, attach to the task that is already running. For ``options``, see `onhost/task.py`.
-    """
-    request = {"argv": argv, "what": description, **options}
+async def _run_task(ctx: RunContext, host: str, request: TaskRequest) -> None:
+    """Start a task on a host, or attach to the running one, and report its output until it ends."""
+    description = request["what"]
     answer: Data = {}
     meter = ProgressMeter()
     try:
-        async for event in agent.events(ctx.fleet.wires[host], "task", request):
+        async for event in agent.events(ctx.fleet.wires[host], TASK, request):
             if event["event"] == "note":
                 ctx.report(f"{host}: {ctx.redact(event['text'])}")
             elif event["event"] == "progress":
@@ -77,6 +81,6 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
     if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
         raise RunError(f"{description} failed: {ctx.redact(answer['summary'])}")
-    if not options.get("stream_output"):
+    if not request.get("stream_output"):
         for line in answer["last_lines"]:
             ctx.report(f"{host}: {ctx.redact(line)}")

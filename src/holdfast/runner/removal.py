@@ -8,6 +8,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Unit
 from holdfast.runner.context import RunContext
 from holdfast.runner.gate import members_in_roles, observe_members
+from holdfast.runner.onhost.requests import RETIRE, RetireRequest
 
 
 def stop_order(design: Design) -> list[str]:
@@ -50,8 +51,10 @@ async def stop_member(
 
     Raises RunError.
     """
-    request = {"member": member.name, "keep": list(kept_units), "discard": list(folders_to_delete)}
-    await ctx.ask(member.host, "retire", {"vault": ctx.vault_id, **request})
+    request = RetireRequest(
+        vault=ctx.vault_id, member=member.name, keep=list(kept_units), discard=list(folders_to_delete)
+    )
+    await ctx.ask(member.host, RETIRE, request)
 
 
 async def clear_leaving_host(ctx: RunContext, host: str) -> None:
@@ -75,7 +78,9 @@ async def clear_host(ctx: RunContext, host: str) -> None:
     units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
     # Holdfast has masked the units that the design says must not run.
     masked_units = [unit.name for unit in units if not unit.running]
-    request = {"vault": ctx.vault_id, "system": [member.name for member in system_members], "unmask": masked_units}
-    answer = await ctx.ask(host, "retire", request)
+    request = RetireRequest(
+        vault=ctx.vault_id, system=[member.name for member in system_members], unmask=masked_units
+    )
+    answer = await ctx.ask(host, RETIRE, request)
     for path in answer["kept_files"]:
         ctx.report(f"{host}: {path} was changed by hand; it is left alone")

@@ -22,6 +22,7 @@ from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Fleet, probes_of, run_on_hosts
 from holdfast.runner.log_excerpts import RECENT_S, JournalLine, failure_reason, was_stopped
 from holdfast.runner.manifest import serialize_for_look
+from holdfast.runner.onhost.requests import EVIDENCE, LOOK, EvidenceRequest, LookRequest
 from holdfast.wire.base import Wire
 
 UNHEALTHY_STATES = (State.DEGRADED, State.DOWN, State.UNKNOWN)
@@ -73,10 +74,12 @@ async def with_root_causes(
     async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
         host_members = [member for member in design.members_on(host) if member in unhealthy]
         parts = (part for member in host_members for part in _diagnostic_parts(design, member))
-        look_request = {"parts": [serialize_for_look(part, placeholder_values) for part in parts], "partial": True}
-        look_answer = await agent.ask(wire, "look", look_request) if look_request["parts"] else {}
+        look_request = LookRequest(
+            parts=[serialize_for_look(part, placeholder_values) for part in parts], partial=True
+        )
+        look_answer = await agent.ask(wire, LOOK, look_request) if look_request["parts"] else {}
         evidence_request = build_evidence_request(design, host_members, host, frozenset(fleet.wires))
-        return look_answer, await agent.ask(wire, "evidence", evidence_request)
+        return look_answer, await agent.ask(wire, EVIDENCE, evidence_request)
 
     answers, _ = await run_on_hosts(fleet, inspect_host)
     host_by_address = {host.address: host.name for host in design.spec.hosts}
@@ -98,7 +101,7 @@ async def with_root_causes(
 
 def build_evidence_request(
     design: Design, members: Sequence[Member], host: str, reachable_hosts: frozenset[str]
-) -> Data:
+) -> EvidenceRequest:
     """Build a request for the state of the members' units and folders, and of the host's outgoing connections."""
     parts = (part for member in members for part in design.parts[member])
     folders = {part.path: part.owner for part in parts if isinstance(part, Directory)}

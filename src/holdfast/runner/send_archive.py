@@ -5,9 +5,11 @@ A *piece* is a large file or a bundle of small files that is sent separately; se
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Unpack
 
 from holdfast.model.event import Event
 from holdfast.runner import agent
+from holdfast.runner.onhost.requests import UNPACK, UnpackRequest
 from holdfast.runner.releases import RELEASES_KEPT
 from holdfast.wire.base import Wire
 
@@ -29,7 +31,7 @@ async def send_pieces(
     """
     if not (piece_names := sorted(pieces)):
         return
-    answer = await agent.ask(wire, "unpack", {"path": path, "pieces": piece_names})
+    answer = await agent.ask(wire, UNPACK, UnpackRequest(path=path, pieces=piece_names))
     missing_pieces = [piece for piece in piece_names if piece in answer["missing"]]
     sent_bytes = 0
     for number, piece in enumerate(missing_pieces, 1):
@@ -42,10 +44,10 @@ async def send_pieces(
         on_event(Event(message, is_progress=True))
 
 
-async def send_for_unpacking(wire: Wire, file: Path, **request: str) -> None:
+async def send_for_unpacking(wire: Wire, file: Path, **request: Unpack[UnpackRequest]) -> None:
     """Send an archive to a host, which unpacks it. Raises HelperError, WireError.
 
     For the fields of ``request``, see `onhost/unpack.py`.
     """
-    options = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
-    await agent.ask(wire, "unpack", request | options, agent.read_in_pieces(file))
+    options: UnpackRequest = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
+    await agent.ask(wire, UNPACK, request | options, agent.read_in_pieces(file))

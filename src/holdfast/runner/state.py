@@ -29,6 +29,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.folder import claim
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT
+from holdfast.runner.onhost.requests import STATE, StateRequest
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import ROLLBACK_PREFIX, Releases, pack_to_bytes
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, get_operator_name
@@ -82,7 +83,7 @@ async def check_up_to_date(fleet: Fleet, folder: Path) -> bool:
 
 async def list_server_states(fleet: Fleet) -> dict[str, agent.Data]:
     """Return the state's ``stamp`` and file ``names`` for each reachable host that has a copy."""
-    answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, "state", {"file_to_read": ""}))
+    answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, STATE, StateRequest(file_to_read="")))
     return {host: answer for host, answer in answers.items() if answer["stamp"]}
 
 
@@ -93,7 +94,9 @@ async def with_outdated_copies(plan: Plan, fleet: Fleet, vault: Vault) -> Plan:
     """
     if not plan.is_empty or plan.unfinished:
         return plan
-    answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, "state", {"file_to_read": CURRENT}))
+    answers, _ = await run_on_hosts(
+        fleet, lambda _host, wire: agent.ask(wire, STATE, StateRequest(file_to_read=CURRENT))
+    )
     copies = {
         host: sealing.open_current(vault.recovery_key, decode_base64(answer["data"]))
         for host, answer in answers.items()
@@ -124,7 +127,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, command: str, interim
     inline_files = {
         CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _pack_current(folder, manifest, interim))).decode()
     }
-    request = {
+    request: StateRequest = {
         "names": [CURRENT, *digest_by_name],
         "stamp": asdict(stamp) | {"interim": interim},
         "files": inline_files,
@@ -135,13 +138,13 @@ async def push(design: Design, fleet: Fleet, folder: Path, command: str, interim
         return sealing.seal(key, name, releases.archive_path(digest_by_name[name]).read_bytes())
 
     async def push_to_host(host: str, wire: Wire) -> None:
-        missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
+        missing = (await agent.ask(wire, STATE, request | {"private": _is_private(design, host)}))["missing"]
         for name in (candidate for candidate in digest_by_name if candidate in missing):
-            upload = {"file_to_store": name, "size_bytes": len(seal_release(name))}
-            await agent.ask(wire, "state", upload, single_chunk(seal_release(name)))
+            upload = StateRequest(file_to_store=name, size_bytes=len(seal_release(name)))
+            await agent.ask(wire, STATE, upload, single_chunk(seal_release(name)))
         if missing:
             # Repeat the first request: a server switches to the new state only when it has all files.
-            await agent.ask(wire, "state", request)
+            await agent.ask(wire, STATE, request)
 
     updated_hosts, failures = await run_on_hosts(fleet, push_to_host)
     if updated_hosts:

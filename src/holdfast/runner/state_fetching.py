@@ -12,7 +12,6 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from holdfast.host import records
 from holdfast.host.files import move, write
 from holdfast.model.backup import StateCopy
 from holdfast.model.parts import fill_values
@@ -22,6 +21,7 @@ from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.folder import claim
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT, has_changed_real_servers, has_lab
 from holdfast.runner.onhost.archives import extract_safely
+from holdfast.runner.onhost.requests import STATE, STORAGE, StateRequest, StorageRequest
 from holdfast.runner.releases import Releases
 from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, CurrentFile, Stamp
 from holdfast.runner.state import FORMER_LAYOUT, decode_base64, list_server_states, parse_claimed_stamp, read_stamp
@@ -98,7 +98,7 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_SealedCopy]:
     """Return the hosts' copies. Raises RunError if none is found (NoStateError if every host has answered)."""
 
     async def fetch_copy(host: str, wire: Wire) -> _SealedCopy | None:
-        answer = await agent.ask(wire, "state", {"file_to_read": CURRENT})
+        answer = await agent.ask(wire, STATE, StateRequest(file_to_read=CURRENT))
         if not answer["data"]:
             return None
         sealed = decode_base64(answer["data"])
@@ -123,7 +123,7 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_SealedCopy]:
 
 
 async def _read_sealed_file(wire: Wire, name: str) -> bytes:
-    return decode_base64((await agent.ask(wire, "state", {"file_to_read": name}))["data"])
+    return decode_base64((await agent.ask(wire, STATE, StateRequest(file_to_read=name)))["data"])
 
 
 async def pull_from_storage(
@@ -137,9 +137,11 @@ async def pull_from_storage(
     fetched_copies, reasons = [], []
     for state_copy in copies:
         files = {path: fill_values(text, values) for path, text in state_copy.files.items()}
-        request = records.dump(state_copy) | {"files": files}
+        request = StorageRequest(
+            package=state_copy.package, files=files, argv=state_copy.argv, target=state_copy.target
+        )
         try:
-            stored_files = await agent.ask(wire, "storage", request)
+            stored_files = await agent.ask(wire, STORAGE, request)
         except agent.HelperError as error:
             reasons.append(f"{state_copy.location}: {error}")
             continue

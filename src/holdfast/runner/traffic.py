@@ -15,6 +15,7 @@ from holdfast.runner import agent
 from holdfast.runner.agent import Data
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import Fleet, run_on_hosts
+from holdfast.runner.onhost.requests import OBSERVE, ObserveRequest
 from holdfast.wire.base import Wire
 
 # How much of the access log is sampled for each time interval (bucket). A line has about 400 bytes.
@@ -86,7 +87,7 @@ async def run_collectors(
             for key, (call, timeout_s) in calls.get(host, {}).items()
         ]
         return (
-            await agent.ask(wire, "observe", {"probes": probes, "max_parallel": _MAX_PARALLEL_COLLECTORS})
+            await agent.ask(wire, OBSERVE, ObserveRequest(probes=probes, max_parallel=_MAX_PARALLEL_COLLECTORS))
             if probes
             else {}
         )

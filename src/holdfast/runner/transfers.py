@@ -15,6 +15,7 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import PurePosixPath
+from typing import Unpack
 
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transfers import history_hosts, layer_of
@@ -29,6 +30,7 @@ from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
+from holdfast.runner.onhost.requests import TRANSFER, TransferOptions, TransferRequest
 from holdfast.runner.operation import backup_tasks
 from holdfast.runner.site_switch import is_standby_site
 from holdfast.wire.base import Wire, WireError
@@ -54,14 +56,16 @@ class HistoryStore:
     wire: Wire
     history: History
 
-    def request(self, step: str, **arguments: object) -> Data:
+    def request(self, step: str, **arguments: Unpack[TransferOptions]) -> TransferRequest:
         """Return a request for `onhost/transfer.py`."""
         return {"folder": self.history.folder, "user": self.history.user, "step": step, **arguments}
 
-    async def ask(self, step: str, stdin: AsyncIterable[bytes] | None = None, **arguments: object) -> Data:
+    async def ask(
+        self, step: str, stdin: AsyncIterable[bytes] | None = None, **arguments: Unpack[TransferOptions]
+    ) -> Data:
         """Run a step on the host and return its answer."""
         try:
-            return await agent.ask(self.wire, "transfer", self.request(step, **arguments), stdin)
+            return await agent.ask(self.wire, TRANSFER, self.request(step, **arguments), stdin)
         except (HelperError, WireError) as error:
             raise RunError(f"{self.host}: {error}") from error
 
@@ -302,7 +306,7 @@ async def _copy(
     async def relay_events() -> AsyncIterator[bytes]:
         sent_bytes = reported_bytes = 0
         try:
-            async for event in agent.events(source.wire, "transfer", source.request("send", names=[*listing])):
+            async for event in agent.events(source.wire, TRANSFER, source.request("send", names=[*listing])):
                 if event["event"] != "answer":
                     yield json.dumps(event).encode() + b"\n"
                 # Four characters of base64 encode three bytes.

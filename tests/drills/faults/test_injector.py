@@ -20,6 +20,7 @@ from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.host.errors import HostError
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
+from holdfast.model.programs import module_source
 from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
 from holdfast.wire.base import Wire, WireError, single_chunk
@@ -58,7 +59,7 @@ def a_request(broken: Path, undo_after_s: float = 60.0, **more: object) -> Data:
         "do": "inject",
         "id": "one",
         "undo_after_s": undo_after_s,
-        "switch": agent.read_helper_source("switch"),
+        "switch": module_source("holdfast.runner.onhost.switch"),
     }
     return request | {"inject": [["touch", str(broken)]], "heal": [["rm", "-f", str(broken)]]} | more
 
@@ -156,7 +157,7 @@ def test_a_healing_command_that_fails_is_tried_again(state: Path, tmp_path: Path
 
 def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken"
-    text = agent.read_helper_source("switch").replace("PAUSES_S = (", "PAUSES_S = () or (0.0,) or (")
+    text = module_source("holdfast.runner.onhost.switch").replace("PAUSES_S = (", "PAUSES_S = () or (0.0,) or (")
     heal = [["ls", "/does/not/exist"], ["rm", str(broken)]]
     fault.answer(a_request(broken, undo_after_s=0.2, heal=heal, switch=text))
     assert eventually(lambda: has_fired(state))

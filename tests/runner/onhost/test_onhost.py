@@ -20,6 +20,7 @@ from holdfast.host.ledger import read_ledger, write_ledger
 from holdfast.runner import agent
 from holdfast.runner.onhost import act, look, processes, unpack
 from holdfast.runner.onhost.pieces import PIECES
+from holdfast.runner.onhost.requests import OBSERVE
 from tests.support.probing import shell_entry
 
 Data = dict[str, Any]
@@ -273,14 +274,14 @@ def test_a_step_that_comes_too_early_is_due_again_and_those_after_it_wait(
 
 def test_the_modules_run_by_themselves_on_a_bare_python() -> None:
     request = {"probes": [shell_entry("echo out; echo err >&2; exit 3")]}
-    done = subprocess.run(agent.ARGV, input=agent.encode_request("observe", request), capture_output=True, timeout=30)
+    done = subprocess.run(agent.ARGV, input=agent.encode_request(OBSERVE, request), capture_output=True, timeout=30)
     (event,) = [json.loads(line) for line in done.stdout.splitlines()]
     assert event["answer"] == {"k": {"exit_code": 3, "stdout": "out\n", "stderr": "err\n"}}
 
 
 def test_a_probe_that_hangs_is_ended() -> None:
     request = {"probes": [shell_entry("sleep 60", 0.2)]}
-    done = subprocess.run(agent.ARGV, input=agent.encode_request("observe", request), capture_output=True, timeout=30)
+    done = subprocess.run(agent.ARGV, input=agent.encode_request(OBSERVE, request), capture_output=True, timeout=30)
     assert json.loads(done.stdout)["answer"]["k"]["exit_code"] == 124
 
 
@@ -290,7 +291,7 @@ def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
     probe = shell_entry("ps -o ni= -p $$; cat /proc/self/autogroup")
     done = subprocess.run(
         agent.ARGV,
-        input=agent.encode_request("observe", {"probes": [probe]}),
+        input=agent.encode_request(OBSERVE, {"probes": [probe]}),
         capture_output=True,
         timeout=30,
         start_new_session=leads,
@@ -303,12 +304,13 @@ def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
 
 def test_nothing_but_the_standard_library_is_sent() -> None:
     for ask in ("look", "act", "observe", "hold"):
-        for name, source in agent._required_modules(ask).items():
+        for name, source in agent._required_modules(f"holdfast.runner.onhost.{ask}").items():
             assert "import holdfast" not in source, name
             foreign = [line for line in source.splitlines() if line.startswith("from holdfast.")]
-            assert all(line.startswith(("from holdfast.host", "from holdfast.runner.onhost")) for line in foreign), (
-                name
-            )
+            assert all(
+                line.startswith(("from holdfast.host", "from holdfast.catalog", "from holdfast.runner.onhost"))
+                for line in foreign
+            ), name
 
 
 DOWN = {"ActiveState": "inactive", "UnitFileState": "disabled"}

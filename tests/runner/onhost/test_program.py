@@ -14,8 +14,9 @@ from holdfast.runner import agent
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.onhost import act, look, program
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import ACT, LOOK, RETIRE
 
-SERVICE = "holdfast/components/toy/service"
+SERVICE = "holdfast/toy/service"
 # Prints its version, then waits for a line, and imports a module only after that.
 JOB = """import sys
 if __name__ == "__main__":
@@ -34,8 +35,9 @@ def link(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def install(link: Path, version: str) -> None:
-    packages = ("holdfast", "holdfast/host", "holdfast/components", "holdfast/components/toy", SERVICE)
+    packages = ("holdfast", "holdfast/host", "holdfast/toy", SERVICE)
     sources = {f"{package}/__init__.py": "" for package in packages} | {
+        "holdfast/catalog.py": 'COMPONENTS = {"toy": "holdfast.toy"}',
         "holdfast/host/node.py": program_sources()["holdfast/host/node.py"],
         "holdfast/host/errors.py": program_sources()["holdfast/host/errors.py"],
         f"{SERVICE}/__main__.py": JOB.format(version=f"main of {version}"),
@@ -169,9 +171,9 @@ def test_the_folders_of_loose_modules_go_with_them(tmp_path: Path, monkeypatch: 
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["dashboard", "page.js"]
 
 
-@pytest.mark.parametrize("helper", ["look", "act", "retire"])
-def test_the_helpers_load_without_files_as_on_a_server(helper: str) -> None:
+@pytest.mark.parametrize("helper", [LOOK, ACT, RETIRE], ids=lambda helper: helper.name)
+def test_the_helpers_load_without_files_as_on_a_server(helper):
     # The request carries the helper's modules but asks for another helper, so that nothing is changed.
-    request = agent.encode_request(helper, {"ask": "nothing"})
+    request = agent.encode_request(helper, {"module": "nothing"})
     result = subprocess.run(agent.ARGV, input=request, capture_output=True, timeout=30)
     assert (result.returncode, result.stderr) == (0, b"")

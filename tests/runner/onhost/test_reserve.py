@@ -24,6 +24,7 @@ from holdfast.host.mounts import parse_mount_points
 from holdfast.model.probes import Answer, State
 from holdfast.runner.onhost import act
 from holdfast.runner.onhost.entry import main
+from holdfast.runner.onhost.requests import ACT
 from holdfast.runner.onhost.reserve import release_reserve_if_full
 
 MOUNTS = """overlay / overlay rw 0 0
@@ -114,7 +115,7 @@ def test_a_disk_without_any_room_is_named_and_not_its_number(
 
     monkeypatch.setattr(act, "answer", full)
     with pytest.raises(SystemExit):
-        main({"ask": "act"}, keep_running=False)
+        main({"ask": "act", "module": ACT.module}, keep_running=False)
     assert "free some space" in json.loads(capsys.readouterr().out)["reason"]
 
 

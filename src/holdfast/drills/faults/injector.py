@@ -9,10 +9,13 @@ from collections.abc import Callable, Iterable
 
 from holdfast.drills.connections import HostConnections
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
+from holdfast.model.programs import module_source
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect
+from holdfast.runner.onhost import switch
+from holdfast.runner.onhost.fault import FAULT, FaultRequest
 from holdfast.wire.base import WireError
 
 RETRY_S = 0.5
@@ -55,12 +58,12 @@ class Injector:
         """
         if not injection.is_one_off:
             self._active[injection.host, injection_id] = injection
-        request = {
+        request: FaultRequest = {
             "do": "inject",
             "id": injection_id,
             "undo_after_s": undo_after_s,
             # The source code of the program that the undo timer runs. "switch" is short for dead man's switch.
-            "switch": agent.read_helper_source("switch"),
+            "switch": module_source(switch.__name__),
             "inject": injection.inject,
             "heal": injection.heal,
         }
@@ -100,7 +103,7 @@ class Injector:
         """
         if injection.is_one_off:
             return False
-        request = {"do": "heal", "id": injection_id, "heal": injection.heal}
+        request: FaultRequest = {"do": "heal", "id": injection_id, "heal": injection.heal}
         begun_s = self._clock()
         while True:
             try:
@@ -145,9 +148,9 @@ class Injector:
         except (WireError, ValueError, LookupError, TypeError, AttributeError):
             return ""
 
-    async def _ask(self, machine: str, request: agent.Data) -> agent.Data:
+    async def _ask(self, machine: str, request: FaultRequest) -> agent.Data:
         async with self._connections.use(machine) as wire:
-            return await agent.ask(wire, "fault", request)
+            return await agent.ask(wire, FAULT, request)
 
 
 def _format_machine(machine: str) -> str:

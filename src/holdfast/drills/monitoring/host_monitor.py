@@ -13,6 +13,7 @@ from holdfast.drills.monitoring.clocks import ClockReading, MachineClock, build_
 from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
+from holdfast.runner.onhost.watch import WATCH, WatchRequest
 from holdfast.wire.base import Wire, WireError
 
 # The machine's clocks are read CLOCK_BURST_REQUESTS times at the start and at the end of a stream. In between they
@@ -63,7 +64,7 @@ class HostMonitor:
         self,
         machine: str,
         connect: Connect,
-        request: Data,
+        request: WatchRequest,
         clock: Callable[[], float],
         on_event: Callable[[str, Data], None],
     ) -> None:
@@ -163,7 +164,7 @@ class HostMonitor:
         self._stream_ready.clear()
         clock_task = asyncio.create_task(self._poll_clock())
         try:
-            async for event in agent.events(wire, "watch", self._watch_request, _iter_lines(self._input_lines)):
+            async for event in agent.events(wire, WATCH, self._watch_request, _iter_lines(self._input_lines)):
                 self._handle_event(log, event)
         except (WireError, HelperError) as error:
             self.error = str(error)

@@ -29,6 +29,7 @@ from holdfast.model.probes import Reading, State, Watch
 from holdfast.model.spec import Spec
 from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Connect, probes_to_run, readings_of
+from holdfast.runner.onhost.watch import WatchRequest
 from holdfast.wire.base import WireError
 
 ROLE_POLL_INTERVAL_S = 0.25
@@ -176,7 +177,7 @@ class Monitor:
             journals=self._format_journals(entries_by_host),
         )
 
-    def _watch_request(self, machine_name: str) -> Data:
+    def _watch_request(self, machine_name: str) -> WatchRequest:
         watches = self._watches.get(machine_name, {})
         spec = self._design.spec
         site_spec = spec if machine_name == HYPERVISOR else spec.at(spec.host(machine_name).site)

@@ -21,6 +21,7 @@ from holdfast.runner.onhost.look import differs_only_in_comments, inspect_unit, 
 from holdfast.runner.onhost.packages import install
 from holdfast.runner.onhost.processes import TIMED_OUT, ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.requests import ActRequest
 from holdfast.runner.onhost.reserve import release_reserve_if_full
 from holdfast.runner.onhost.systemd import unit_states
 from holdfast.runner.onhost.turn import exclusive_change
@@ -37,7 +38,7 @@ KINDS = ("program", "file", "package", "user", "directory", "certificate", "once
 
 
 @exclusive_change()
-def answer(request: Data) -> Data:
+def answer(request: ActRequest) -> Data:
     """Apply the parts member by member, with an event for each part. Raises HostError at the first part that fails.
 
     Three kinds of parts are applied first, for all members together: Holdfast's program, then the files marked
@@ -46,7 +47,8 @@ def answer(request: Data) -> Data:
     release_reserve_if_full()
     ledger = read_ledger()
     for name in ("vault", "design", "design_version", "version"):
-        ledger[name] = request.get(name, ledger[name])
+        if name in request:
+            ledger[name] = request[name]
     write_ledger(ledger)
     remove_obsolete(ledger, request["remove"], request["stop"])
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}

@@ -7,15 +7,16 @@ import pwd
 import re
 import stat
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from typing import TypedDict
 
 from holdfast.host.errors import HostError
 from holdfast.host.files import open_for_reading
 from holdfast.runner.onhost.processes import run
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 from holdfast.runner.onhost.users import user_name
 
 # The folders that are searched for private keys. Services' folders are left out because other users cannot read
@@ -42,7 +43,16 @@ COMMANDS = {
 TIMEOUT_S = 200.0
 
 
-def answer(request: Data) -> Data:
+class AuditRequest(TypedDict):
+    """The paths of the files that hold secrets."""
+
+    secrets: Sequence[str]
+
+
+AUDIT = Helper[AuditRequest](__name__)
+
+
+def answer(request: AuditRequest) -> Data:
     """Return the listening ports, login accounts, world-readable secrets and installed packages.
 
     The request's ``secrets`` lists the paths of files that hold secrets. The answer includes:

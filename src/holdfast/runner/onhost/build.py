@@ -30,6 +30,7 @@ from holdfast.runner.onhost.archives import NOBODY, chown_tree, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
 from holdfast.runner.onhost.processes import run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.requests import BuildRequest
 from holdfast.runner.onhost.task import LOW_PRIORITY_PROPERTIES
 from holdfast.runner.onhost.unpack import extract_with_bundles
 
@@ -61,7 +62,7 @@ TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--num
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def answer(request: Data) -> Data:
+def answer(request: BuildRequest) -> Data:
     """Build a release or its dependencies, and stream the results back. Raises HostError.
 
     The request has the fields of a `Recipe`. Among them, ``install`` and ``finish`` are the shell commands that build
@@ -91,7 +92,7 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def run_recipe(request: Data, source: IO[bytes]) -> None:
+def run_recipe(request: BuildRequest, source: IO[bytes]) -> None:
     """Build the requested ``outputs``, and send them to the operator. Raises HostError."""
     if request["on_server"]:
         ensure_packages(request["packages"])
@@ -162,7 +163,7 @@ def path_in_root(root: Path, path: str) -> Path:
     return root / path.lstrip("/")
 
 
-def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> None:
+def install_dependencies(root: Path, dependencies_dir: Path, request: BuildRequest) -> None:
     """Install the application's dependencies, completely or not at all. Raises HostError."""
     files.remove(dependencies_dir)
     oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
@@ -193,7 +194,7 @@ def unfinished_marker(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.unfinished")
 
 
-def build_release(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
+def build_release(root: Path, dependencies_dir: Path | None, request: BuildRequest, source: IO[bytes]) -> None:
     """Run the release's build commands in its directory, and send the result. Raises HostError."""
     release_dir = path_in_root(root, request["release_dir"])
     files.remove(release_dir)

@@ -16,13 +16,13 @@ from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 from urllib.parse import quote
 
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 from holdfast.model.canary import Verdict
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 
 TIMEOUT_S = 30.0
 CONTENT = b"Written by holdfast backup check. You may delete it.\n"
@@ -31,7 +31,18 @@ Outcome = tuple[Verdict, str]
 CANARY_SURVIVED = (Verdict.PROTECTED, "the canary could be neither deleted nor overwritten")
 
 
-def answer(request: Data) -> Data:
+class CanaryRequest(TypedDict):
+    """The storage to attack; see `answer`."""
+
+    storage: Data
+    folder: str
+    keys: str
+
+
+CANARY = Helper[CanaryRequest](__name__)
+
+
+def answer(request: CanaryRequest) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
     The request has these fields:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import ConnectRequest
 
 OPEN, REFUSED, SILENT = "open", "refused", "silent"
 # Long enough for two retransmissions of a lost SYN, which are sent about a second apart.
@@ -19,7 +20,7 @@ BATCH_SIZE = 500
 Target = tuple[str, int]
 
 
-def answer(request: Data) -> Data:
+def answer(request: ConnectRequest) -> Data:
     """Return the outcome of connecting to each (address, port) in ``targets``."""
     outcomes = try_connections([(address, port) for address, port in request["targets"]])
     return {"outcomes": [[*target, outcome] for target, outcome in outcomes.items()]}

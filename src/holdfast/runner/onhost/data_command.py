@@ -3,9 +3,10 @@
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import DataCommandRequest
 
 
-def answer(request: Data) -> Data:
+def answer(request: DataCommandRequest) -> Data:
     """Run ``argv`` with the text ``stdin`` until it ends or stalls; return its exit code and output."""
     result = commands.run(request["argv"], DATA_STALL, stdin_data=request["stdin"])
     return {"exit_code": result.exit_code, "stdout": result.stdout, "stderr": result.stderr}

@@ -2,8 +2,9 @@
 
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import DiskTrafficRequest
 
 
-def answer(request: Data) -> Data:
+def answer(request: DiskTrafficRequest) -> Data:
     """Return ``disk_bytes``: the number of bytes that the requested ``units`` have read and written."""
     return {"disk_bytes": measure_disk_bytes(request["units"])}

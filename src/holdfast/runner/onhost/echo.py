@@ -10,9 +10,11 @@ import selectors
 import socket
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from typing import TypedDict
 
-from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.protocol import Data, Helper, emit_event
 
 # The listener exits after this time if the connection to the operator is lost. Normally it is stopped much earlier.
 LIFETIME_S = 900.0
@@ -29,7 +31,19 @@ _TTL, _MIN_TTL = 255, 129
 _IP_MINTTL = 21
 
 
-def answer(request: Data) -> Data:
+class EchoRequest(TypedDict):
+    """The ports to listen on, each as (protocol, port)."""
+
+    host: str
+    token: str
+    ports: Sequence[tuple[str, int]]
+    hidden_ports: Sequence[int]
+
+
+ECHO = Helper[EchoRequest](__name__)
+
+
+def answer(request: EchoRequest) -> Data:
     """Listen on ``ports`` until standard input ends; return the ``source_addresses`` of the datagrams that arrived.
 
     The event ``ready`` lists the ports that were opened; other programs may hold the rest. The TCP ports in

@@ -41,13 +41,13 @@ def main(request: Data, keep_running: bool) -> None:
 
 
 def _answer(request: Data) -> None:
-    """Call the module named in the request's ``ask``, and report any exception as a ``failed`` event."""
+    """Call the module that the request names, and report any exception as a ``failed`` event."""
     started_s = time.monotonic()
     if request["ask"] in LOW_PRIORITY_REQUESTS:
         lower_own_priority()
     with contextlib.suppress(BrokenPipeError):
         try:
-            answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)
+            answer = import_module(request["module"]).answer(request)
             emit_event(event="answer", answer=answer, seconds=round(time.monotonic() - started_s, 3))
         except (HostError, NoAnswerError) as failure:
             emit_event(event="failed", reason=str(failure))

@@ -10,6 +10,7 @@ from pathlib import Path
 from holdfast.runner.onhost.connect import OPEN, try_connections
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import EvidenceRequest
 from holdfast.runner.onhost.systemd import read_unit_properties
 from holdfast.runner.onhost.users import user_name
 
@@ -22,7 +23,7 @@ JOURNAL_LINES = 120
 MIN_FREE_BYTES, MIN_FREE_INODES = 64 * 2**20, 100
 
 
-def answer(request: Data) -> Data:
+def answer(request: EvidenceRequest) -> Data:
     """Return the state and journal of units, the problems of folders, and the ports that accept no connection.
 
     The request's ``folders`` maps paths to their expected owners; the units' data folders are checked as well. Its

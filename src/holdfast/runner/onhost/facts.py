@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
+from typing import TypedDict
 
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
@@ -24,7 +25,7 @@ from holdfast.runner.onhost.identity import read_text_or_empty
 from holdfast.runner.onhost.look import installed_packages
 from holdfast.runner.onhost.neighbours import ArpProber
 from holdfast.runner.onhost.processes import ask
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 from holdfast.runner.onhost.units import find_foreign_services, unit_of
 
 # The capabilities needed for the firewall, VRRP and the units' sandboxes. The keys are their bit numbers.
@@ -43,7 +44,16 @@ DNS_TEST_NAME = "debian.org"
 APT_LISTS_BYTES, APT_LISTS_INODES = 200 * 10**6, 100
 
 
-def answer(request: Data) -> Data:
+class FactsRequest(TypedDict):
+    """An `Inspection`, as JSON data."""
+
+    inspection: Data
+
+
+FACTS = Helper[FactsRequest](__name__)
+
+
+def answer(request: FactsRequest) -> Data:
     """Return the `PreflightFacts` that an `Inspection` asks for."""
     inspection = records.load(Inspection, request["inspection"])
     # Give up quickly on a name server that does not answer.

@@ -17,13 +17,14 @@ import re
 import signal
 import time
 from pathlib import Path
+from typing import Any, NotRequired, TypedDict
 
 from holdfast.host.commands import DEVNULL, output
 from holdfast.host.errors import HostError
 from holdfast.host.files import is_folder, make_folder, remove, remove_empty_folder, replace
 from holdfast.host.waiting import holds_within
 from holdfast.runner.onhost.processes import run
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 from holdfast.runner.onhost.switch import (
     ARMED_FILE,
     FIRED_FILE,
@@ -43,12 +44,26 @@ FIRED_RETENTION_S = 3600.0
 SYSTEMD = Path("/run/systemd/system")
 
 
-def answer(request: Data) -> Data:
+class FaultRequest(TypedDict):
+    """A fault to inject or to heal. ``switch`` is the source of the program that undoes it."""
+
+    do: str
+    id: str
+    heal: Any
+    inject: NotRequired[Any]
+    undo_after_s: NotRequired[float]
+    switch: NotRequired[str]
+
+
+FAULT = Helper[FaultRequest](__name__)
+
+
+def answer(request: FaultRequest) -> Data:
     """Inject or undo a fault, as ``do`` selects. Raises HostError."""
     return {"inject": inject, "heal": heal}[request["do"]](request)
 
 
-def inject(request: Data) -> Data:
+def inject(request: FaultRequest) -> Data:
     """Arm the switch, then inject the fault. If either fails, undo the fault and raise HostError."""
     folder = folder_of(request["id"])
     remove_old_faults()
@@ -68,13 +83,13 @@ def folder_of(fault: str) -> Path:
     return FAULTS_DIR / fault
 
 
-def arm(folder: Path, request: Data) -> None:
+def arm(folder: Path, request: FaultRequest) -> None:
     """Start the dead man's switch and wait until it is ready.
 
     Raises HostError on a timeout, or if the fault is already armed.
     """
     if is_abandoned(folder):
-        heal({"id": folder.name, "heal": []})
+        heal({"do": "heal", "id": folder.name, "heal": []})
     if is_folder(folder):
         raise HostError(f"fault {folder.name} is already armed: heal it first")
     make_folder(folder, 0o700, os.geteuid(), os.getegid())
@@ -108,7 +123,7 @@ def roll_back_injection(folder: Path, commands: list[list[str]]) -> list[str]:
     return []
 
 
-def heal(request: Data) -> Data:
+def heal(request: FaultRequest) -> Data:
     """Undo a fault and disarm its switch. Raises HostError when it cannot be undone; the switch stays armed then."""
     folder = folder_of(request["id"])
     started_s = time.monotonic()

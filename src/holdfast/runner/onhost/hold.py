@@ -11,6 +11,7 @@ from typing import TextIO
 from holdfast.host.ledger import APPLY_LOCK, read_ledger
 from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.requests import HoldRequest
 from holdfast.runner.onhost.task import current_task
 
 HEARTBEAT_TIMEOUT_S = 30.0
@@ -18,7 +19,7 @@ HEARTBEAT_TIMEOUT_S = 30.0
 PATCHING_MARKER = Path("/run/holdfast-patch/turn")
 
 
-def answer(request: Data) -> Data:
+def answer(request: HoldRequest) -> Data:
     """Take the lock for the request's ``owner``, and hold it until the heartbeats on standard input stop.
 
     As soon as the lock is held, an early answer is sent in which ``held`` is true. The return value always has

@@ -4,18 +4,26 @@ import json
 import re
 import socket
 from pathlib import Path
+from typing import TypedDict
 
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
 from holdfast.model.preflight import Identity, InterfaceInfo
 from holdfast.runner.onhost.processes import ask, run_checked
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 
 # Matches an nftables rule by which Holdfast fences another host, that is, blocks connections to its ports.
 _FENCING_RULE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comment "holdfast-')
 
 
-def answer(_request: Data) -> Data:
+class IdentityRequest(TypedDict):
+    """The request has no fields."""
+
+
+IDENTITY = Helper[IdentityRequest](__name__)
+
+
+def answer(_request: IdentityRequest) -> Data:
     """Return the `Identity` of this machine."""
     # ``instance`` must differ between any two running machines. Containers may share their kernel's boot ID, so the
     # inode of the network namespace is added.

@@ -12,7 +12,7 @@ from holdfast.host import commands, files
 from holdfast.model.recipe import BUILD_TABLE
 from holdfast.model.volumes import IDS_PER_APP
 from holdfast.runner.onhost.processes import run
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import BuildRequest
 
 # Each application has a folder in both: its store of images, and a home folder that lasts until the next boot.
 STORES, HOMES = Path("/var/lib/containers/holdfast"), Path("/run/holdfast-build-homes")
@@ -29,7 +29,7 @@ NFT_TIMEOUT_S = 60.0
 
 
 @contextmanager
-def prepared(roots: Path, request: Data) -> Iterator[Path]:
+def prepared(roots: Path, request: BuildRequest) -> Iterator[Path]:
     """Yield the build's root directory, below ``roots``, while its firewall rules are in force. Raises HostError."""
     name, first_id = Path(request["home"]).name, request["first_id"]
     for parent in (STORES, HOMES):
@@ -43,7 +43,7 @@ def prepared(roots: Path, request: Data) -> Iterator[Path]:
         run(["nft", "delete", "table", "inet", BUILD_TABLE])
 
 
-def sandbox(request: Data, home: str) -> tuple[str, ...]:
+def sandbox(request: BuildRequest, home: str) -> tuple[str, ...]:
     """Return the arguments of systemd-run that come before a build command. ``home`` is the command's HOME."""
     name, first_id = Path(request["home"]).name, request["first_id"]
     properties = (

@@ -22,6 +22,7 @@ from holdfast.runner.onhost.certificates import fill_server_values, inspect_cert
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.program import inspect_program
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import LookRequest
 from holdfast.runner.onhost.systemd import read_unit_properties
 from holdfast.runner.onhost.units import find_autostart_units, find_foreign_services, find_outdated_units
 from holdfast.runner.onhost.users import group_name, lacks_group, members_of, user_name
@@ -40,7 +41,7 @@ def installed_packages() -> set[str]:
     return names
 
 
-def answer(request: Data) -> Data:
+def answer(request: LookRequest) -> Data:
     """Return the state of every part, the obsolete files, the foreign services, and the ledger.
 
     A file is obsolete if the ledger lists it and no part names it. If the request is ``partial``, it has only some of

@@ -2,9 +2,10 @@
 
 from holdfast.host.probe_runner import MAX_PARALLEL_PROBES, run_probes
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import ObserveRequest
 
 
-def answer(request: Data) -> Data:
+def answer(request: ObserveRequest) -> Data:
     """Run the request's ``probes``, and return the output of each under that probe's key."""
     max_parallel = request.get("max_parallel", MAX_PARALLEL_PROBES)
     return run_probes(request["probes"], scale_timeout=True, max_parallel=max_parallel)

@@ -13,11 +13,12 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import TypedDict
 
 from holdfast.host import records
 from holdfast.model.preflight import Connectivity, Echo, Route, Target
 from holdfast.runner.onhost.echo import MAX_MESSAGE_BYTES, VRRP_HEADER, open_socket, query_suffix
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 
 NO_ANSWER = "no answer"
 # Only a blocked path uses up all tries. The timeout is multiplied by the request's ``slowness`` for slow hosts.
@@ -38,7 +39,19 @@ _IP_MTU, _IP_TRANSPARENT, _TCP_INFO = 14, 19, 11
 _TOTAL_RETRANS = slice(100, 104)
 
 
-def answer(request: Data) -> Data:
+class ReachRequest(TypedDict):
+    """The paths to test."""
+
+    targets: Sequence[Data]
+    token: str
+    vip: str
+    slowness: float
+
+
+REACH = Helper[ReachRequest](__name__)
+
+
+def answer(request: ReachRequest) -> Data:
     """Test the paths to ``targets``, and return the results.
 
     If ``vip`` is set, also send datagrams whose source is that floating address.

@@ -12,6 +12,7 @@ from holdfast.runner.onhost.act import FORMER_FILES_DIR, UNIT_FILES
 from holdfast.runner.onhost.boot import CACHE_FOLDER
 from holdfast.runner.onhost.processes import ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import RetireRequest
 from holdfast.runner.onhost.systemd import unit_states
 from holdfast.runner.onhost.turn import exclusive_change
 
@@ -22,7 +23,7 @@ STOP_TIMEOUT_S = 900
 
 
 @exclusive_change()
-def answer(request: Data) -> Data:
+def answer(request: RetireRequest) -> Data:
     """Stop ``member``, or clear the whole server if none is given. Raises HostError.
 
     When a member is stopped, the units in ``keep`` are left running, and the folders in ``discard`` are deleted.

@@ -12,11 +12,12 @@ from holdfast.host.files import make_folder, remove, replace, replacing
 from holdfast.host.ledger import LEDGER, read_ledger, write_ledger
 from holdfast.runner.onhost.archives import receive_stdin
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import StateRequest
 
 FOLDER = LEDGER.with_name("state")
 
 
-def answer(request: Data) -> Data:
+def answer(request: StateRequest) -> Data:
     """Read or update this server's copy of the state. The keys of the request select the action:
 
     - ``file_to_read``: return that file in base64, with the ``names`` of all files and the state's ``stamp`` (its

@@ -9,11 +9,12 @@ from holdfast.host.ledger import read_ledger
 from holdfast.runner.onhost.packages import install
 from holdfast.runner.onhost.processes import run_checked
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import StorageRequest
 
 COPY_TIMEOUT_S = 600.0
 
 
-def answer(request: Data) -> Data:
+def answer(request: StorageRequest) -> Data:
     """Run ``argv``, which downloads files into the folder ``target``, and return those files by name, in base64.
 
     First, the Debian ``package`` that provides the command is installed, and the temporary ``files`` that it reads

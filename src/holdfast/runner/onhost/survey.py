@@ -8,14 +8,15 @@ from holdfast.host.probe_runner import ForkedCall
 from holdfast.runner.onhost import manifests, observe, units
 from holdfast.runner.onhost.processes import NoAnswerError
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import SurveyRequest
 
 
-def answer(request: Data) -> Data:
+def answer(request: SurveyRequest) -> Data:
     """Return probe answers by key, the units that are outdated or unexpectedly stopped, and the archives' states.
 
     If systemd does not answer, ``units_error`` gives the reason. The probe answers are still valid then.
     """
-    probing = ForkedCall(lambda: observe.answer(request))
+    probing = ForkedCall(lambda: observe.answer({"probes": request["probes"]}))
     archives = read_archive_states(request["archives"])
     try:
         unit_states = units.check_units(request["packages"])

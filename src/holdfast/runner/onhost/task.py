@@ -17,6 +17,7 @@ from holdfast.host.files import make_folder, remove, replace
 from holdfast.host.ledger import APPLY_LOCK
 from holdfast.runner.onhost.processes import run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.requests import TaskRequest
 from holdfast.runner.onhost.systemd import read_unit_properties
 
 UNIT = "holdfast-task.service"
@@ -39,7 +40,7 @@ SUMMARY_LINE_COUNT = 12
 STREAM_INTERVAL_S = 1.0
 
 
-def answer(request: Data) -> Data:
+def answer(request: TaskRequest) -> Data:
     """Start ``argv`` as a task, and follow the task to its end. If ``argv`` is empty, follow the running task.
 
     With ``stream_output``, every line of output is sent to the operator. The answer has the ``exit_code`` (124 after
@@ -61,7 +62,7 @@ def read_task_unit() -> Data:
     return read_unit_properties([UNIT], "ActiveState,MainPID,Result,ExecMainStatus")[UNIT]
 
 
-def start_task(request: Data) -> None:
+def start_task(request: TaskRequest) -> None:
     """Start a task as a unit, first reporting an earlier failure that no operator has seen. Raises HostError."""
     if (unit_state := read_task_unit())["ActiveState"] == "failed":
         emit_event(event="note", text=f"a task of an earlier run failed: {read_task_result(unit_state)['summary']}")

@@ -7,7 +7,7 @@ import pwd
 import stat
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,13 +15,14 @@ from holdfast.host import commands, disks, files
 from holdfast.host.errors import HostError
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.requests import TransferRequest
 
 # While this marker is in a folder, its first full copy is unfinished, and its files may be overwritten.
 SEEDING_MARKER = ".seeding"
 CHUNK_BYTES = 192 * 1024
 
 
-def answer(request: Data) -> Data:
+def answer(request: TransferRequest) -> Data:
     """Perform one ``step`` of a transfer in ``folder``. Raises HostError.
 
     The steps "list", "send" and "receive" work on files. The steps "begin", "abandon" and "end" control seeding, the
@@ -55,7 +56,7 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
+def list_entries(folder: Path, patterns: Sequence[str]) -> dict[str, tuple[int, int]]:
     """Map each entry's name to its size and mtime in ns, in the order of ``patterns``. A directory has (0, 0)."""
     # Files that match later patterns, such as indexes, refer to files that match earlier patterns. Evaluate the
     # patterns in reverse order, so that every referenced file is listed even if a backup is being written meanwhile.
@@ -71,7 +72,7 @@ def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]
     return entries
 
 
-def begin_seeding(folder: Path, patterns: list[str]) -> str:
+def begin_seeding(folder: Path, patterns: Sequence[str]) -> str:
     """Mark a folder as being seeded and move its old files aside.
 
     The old files are not deleted, because they may exist nowhere else. Returns their new location, or "" if nothing
@@ -84,7 +85,7 @@ def begin_seeding(folder: Path, patterns: list[str]) -> str:
     return aside_dir
 
 
-def abandon_seeding(folder: Path, patterns: list[str]) -> str:
+def abandon_seeding(folder: Path, patterns: Sequence[str]) -> str:
     """Move an unfinished copy aside; return its new location, or "" if nothing was moved."""
     if not files.is_folder(folder / SEEDING_MARKER):
         return ""
@@ -93,7 +94,7 @@ def abandon_seeding(folder: Path, patterns: list[str]) -> str:
     return aside_dir
 
 
-def _put_aside(folder: Path, patterns: list[str], label: str) -> str:
+def _put_aside(folder: Path, patterns: Sequence[str], label: str) -> str:
     aside_dir = folder / time.strftime(f".{label}-%Y%m%d-%H%M%S", time.gmtime())
     for name in sorted(list_entries(folder, patterns)):
         # A missing entry was already moved with its directory.

@@ -22,12 +22,13 @@ from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.archives import extract_safely, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, PIECE_NAME_PATTERN, PIECES, piece_name
 from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.requests import UnpackRequest
 from holdfast.runner.onhost.reserve import release_reserve_if_full
 
 _PIECE_INDEX_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 
 
-def answer(request: Data) -> Data:
+def answer(request: UnpackRequest) -> Data:
     """Perform one of three actions, as the keys of the request select. Raises HostError.
 
     - With ``pieces``: return the names of those that are absent or damaged, as ``missing``.
@@ -84,7 +85,7 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
                 raise HostError(f"{piece.name} does not match its checksum: rebuild the release")
 
 
-def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
+def unpack(ledger: Ledger, archive_part: UnpackRequest, file: IO[bytes]) -> None:
     """Unpack an archive beside its destination, then rename it into place. An intact existing copy is kept."""
     path = Path(archive_part["path"])
     pieces_dir = path.parent / PIECES
@@ -115,7 +116,7 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
         manifests.mark_intact(path)
 
 
-def swap_into_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
+def swap_into_place(ledger: Ledger, part: UnpackRequest, new_dir: Path) -> None:
     """Replace an archive's directory with ``new_dir``, first recording a pending restart if the old one is live."""
     path = Path(part["path"])
     if manifests.is_live(path) and part["unit"]:

@@ -4,8 +4,9 @@ import os
 import time
 from contextlib import suppress
 from pathlib import Path
+from typing import TypedDict
 
-from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.protocol import Data, Helper
 from holdfast.runner.onhost.units import PROC, list_pids, unit_of
 
 STAT = PROC / "stat"
@@ -15,7 +16,14 @@ CGROUP_ROOT, KERNEL_PRESSURE = Path("/sys/fs/cgroup"), PROC / "pressure"
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
-def answer(_request: Data) -> Data:
+class UsageRequest(TypedDict):
+    """The request has no fields."""
+
+
+USAGE = Helper[UsageRequest](__name__)
+
+
+def answer(_request: UsageRequest) -> Data:
     """Return cumulative seconds: CPU time in total and by process, and time spent waiting for CPU and disk."""
     usable_cpus = {f"cpu{number}" for number in os.sched_getaffinity(0)}
     processes = {}

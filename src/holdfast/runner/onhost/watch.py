@@ -13,9 +13,10 @@ import select
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 from holdfast.host.commands import DEVNULL, PIPE, spawn
 from holdfast.host.errors import HostError
@@ -23,7 +24,7 @@ from holdfast.host.probe_runner import ForkedCall, run_probes
 from holdfast.host.waiting import FOREVER
 from holdfast.runner.onhost.neighbours import ArpProber, is_local_address
 from holdfast.runner.onhost.processes import lower_own_priority
-from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.protocol import Data, Helper, emit_event
 
 # The delay before a command that exited is restarted. Polling a member that is down must be cheap, especially while
 # the others elect a new leader.
@@ -32,6 +33,19 @@ RETRY_S = 0.5
 # requests at shorter intervals than this.
 IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+
+class WatchRequest(TypedDict):
+    """What to watch, and how often."""
+
+    period_s: float
+    address: str
+    routed: bool
+    watches: Sequence[Data]
+    probes: Sequence[Data]
+
+
+WATCH = Helper[WatchRequest](__name__)
 
 
 class CommandPoller:
@@ -95,7 +109,7 @@ class CommandPoller:
 class WatchSession:
     """Polls the commands and the floating address in rounds, and reports each round to the operator's computer."""
 
-    def __init__(self, request: Data) -> None:
+    def __init__(self, request: WatchRequest) -> None:
         self._request = request
         self._probing: ForkedCall | None = None
         self._period_s = float(request["period_s"])
@@ -189,7 +203,7 @@ class WatchSession:
         return [asked_s, time.monotonic(), has_address]
 
 
-def answer(request: Data) -> Data:
+def answer(request: WatchRequest) -> Data:
     """Watch until the operator's computer ends the session or disconnects."""
     session = WatchSession(request)
     try:
@@ -199,7 +213,7 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def _run_probes(request: Data, request_id: str) -> Data:
+def _run_probes(request: WatchRequest, request_id: str) -> Data:
     """Run the health probes, and return the event with their answers.
 
     Their timeouts are not extended on a slow host, because a drill polls at fixed intervals.

@@ -19,7 +19,11 @@ from holdfast.model.spec import Spec
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Fleet, claimed_units_and_ports, run_on_hosts
-from holdfast.runner.onhost.reach import Prober
+from holdfast.runner.onhost.echo import ECHO, EchoRequest
+from holdfast.runner.onhost.facts import FACTS, FactsRequest
+from holdfast.runner.onhost.identity import IDENTITY, IdentityRequest
+from holdfast.runner.onhost.protocol import Helper, RequestT
+from holdfast.runner.onhost.reach import REACH, Prober, ReachRequest
 from holdfast.runner.preflight import addresses, machine, network, system
 from holdfast.runner.preflight.findings import Check, Preflight, merge_obstacles, refusal, warning
 from holdfast.wire.base import Wire, WireError
@@ -103,7 +107,7 @@ class _Examination:
             else:
                 usable_hosts.append(host)
         identities = await self._run_on_hosts(
-            usable_hosts, lambda _, wire: _request_record(wire, "identity", Identity)
+            usable_hosts, lambda _, wire: _request_record(wire, IDENTITY, IdentityRequest(), Identity)
         )
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
@@ -128,7 +132,7 @@ class _Examination:
 
     async def _fetch_facts(self, host: str, wire: Wire) -> PreflightFacts:
         return await _request_record(
-            wire, "facts", PreflightFacts, inspection=records.dump(build_inspection(self.design, host))
+            wire, FACTS, FactsRequest(inspection=records.dump(build_inspection(self.design, host))), PreflightFacts
         )
 
     async def _test_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
@@ -170,8 +174,10 @@ class _Examination:
 
             async def test_paths(host: str, wire: Wire) -> Connectivity:
                 targets = [target for source, target in paths if source == host and target in listening_targets]
-                request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
-                return await _request_record(wire, "reach", Connectivity, slowness=slowness, **request)
+                request = ReachRequest(
+                    targets=records.dump(targets), token=self.token, vip=vips.get(host, ""), slowness=slowness
+                )
+                return await _request_record(wire, REACH, request, Connectivity)
 
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
             candidates = (target for target in public_targets if target.address not in self.skipped_addresses)
@@ -196,8 +202,8 @@ class _Examination:
     ) -> AsyncIterator[Data]:
         """Return the events of `onhost.echo`, which listens on the host's target ports until ``finished`` is set."""
         ports = sorted({(target.protocol, target.port) for target in all_targets if target.host == host})
-        request = {"host": host, "token": self.token, "ports": ports, "hidden_ports": sorted(hidden_ports)}
-        events = agent.events(self.fleet.wires[host], "echo", request, _newline_when_set(finished))
+        request = EchoRequest(host=host, token=self.token, ports=ports, hidden_ports=sorted(hidden_ports))
+        events = agent.events(self.fleet.wires[host], ECHO, request, _newline_when_set(finished))
         stack.push_async_exit(aclosing(events))
         return events
 
@@ -276,10 +282,10 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
     return vips
 
 
-async def _request_record(wire: Wire, module: str, record_type: type[T], **request: object) -> T:
-    """Send a request to a module of `runner.onhost`, and return the record whose key is the module's name."""
-    answer = await agent.ask(wire, module, request)
-    return records.load(record_type, answer[module])
+async def _request_record(wire: Wire, helper: Helper[RequestT], request: RequestT, record_type: type[T]) -> T:
+    """Send a request to a helper, and return the record whose key is the helper's name."""
+    answer = await agent.ask(wire, helper, request)
+    return records.load(record_type, answer[helper.name])
 
 
 async def _newline_when_set(finished: asyncio.Event) -> AsyncIterator[bytes]:
