@@ -88,7 +88,8 @@ nav:
           - Console: how-to/console.md
           - Logs: how-to/logs.md
       - Change:
-          - Settings: how-to/upgrade.md
+          - Settings: how-to/settings.md
+          - Update Holdfast: how-to/upgrade.md
           - Hosts: how-to/hosts.md
           - Staging: how-to/staging.md
           - CI pipeline: how-to/pipeline.md

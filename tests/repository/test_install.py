@@ -12,8 +12,6 @@ from ruamel.yaml import YAML
 
 from holdfast import __version__
 from holdfast.design.load import load
-from holdfast.runner import version
-from holdfast.runner.errors import RunError
 from holdfast.workflows.demo import EXAMPLE
 from tests.support import project
 from tests.support.cli import a_shop
@@ -118,11 +116,3 @@ def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, tmp_path: Path)
 def test_the_changelog_begins_with_this_version_or_an_unreleased_one() -> None:
     number, day = re.findall(r"^## (\S+) \((.+)\)", (project.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0]
     assert number == __version__ or day == "unreleased"
-
-
-def test_only_a_newer_version_on_the_servers_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(version, "__version__", "0.9.1")
-    for applied_by in ("", "0.9.0", "0.9.1"):
-        version.refuse_newer("a", applied_by)
-    with pytest.raises(RunError, match=r"install 0\.10\.0 or newer"):
-        version.refuse_newer("a", "0.10.0")

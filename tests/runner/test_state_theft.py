@@ -141,14 +141,6 @@ def test_an_older_state_is_not_brought_back_by_a_high_number(desk: Desk) -> None
     assert (bob.line(), archives(bob)) == (desk.line(), archives(desk))
 
 
-def test_a_state_that_0_1_0_sealed_is_refused(desk: Desk) -> None:
-    for machine in desk.machines.values():
-        machine.kept = unbound_state(desk)
-    code, _, stderr = another(desk).holdfast("join")
-    assert code == Exit.ERROR
-    assert "Holdfast 1.0.0 first" in " ".join(stderr.split())
-
-
 def test_an_unbound_vault_is_no_release_of_a_bound_state(desk: Desk) -> None:
     thief, old = stolen(desk, alone=True), unbound_state(desk)
     thief.kept = dict.fromkeys(thief.kept | old, old["current"]) | {"current": thief.kept["current"]}

@@ -138,7 +138,7 @@ class Machine:
 
     def _act(self, request: Data) -> list[Data]:
         self.ledger |= {
-            key: request[key] for key in ("vault", "design", "design_version", "version") if key in request
+            key: request[key] for key in ("vault", "design", "design_version", "version", "format") if key in request
         }
         for path in request["remove"]:
             self.files.pop(path, None)

@@ -18,6 +18,9 @@ def join(
         list[str] | None,
         typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
     ] = None,
+    yes: Annotated[
+        bool, typer.Option("--yes", "-y", help="Trust releases that a version before 1.0 sealed, without asking.")
+    ] = False,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Get the cluster's secrets, releases and history from its servers into this folder.
@@ -29,4 +32,4 @@ def join(
     A new folder accepts only the SSH host keys in cluster-host-keys.json, which the first apply writes beside the
     cluster file. If servers were reinstalled, give their new keys with --host-key.
     """
-    join_cluster(file, backup_folder, host_key or [])
+    join_cluster(file, backup_folder, host_key or [], yes)

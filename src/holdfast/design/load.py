@@ -21,6 +21,7 @@ from holdfast.design.design import find_engine_problems
 from holdfast.design.design import weaknesses as spec_weaknesses
 from holdfast.design.errors import LocatedError, SourceError, SpecError, closest_match, decode_text, describe_os_error
 from holdfast.design.explain import Setting, list_settings
+from holdfast.design.formats import AFTER_1_1_KEY, with_release_records
 from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
 from holdfast.design.project_folder import (
@@ -34,7 +35,7 @@ from holdfast.design.project_folder import (
     is_private,
     real_path,
 )
-from holdfast.design.release_records import AFTER_1_1_KEY, TRIED_KEY, release_file, with_release_records
+from holdfast.design.release_records import TRIED_KEY, release_file
 from holdfast.design.user_files import check_user_files, list_named_files, login_key_findings, source_folder_findings
 from holdfast.design.validation_messages import describe_path
 from holdfast.design.vault_values import read_port_shifts, with_vault

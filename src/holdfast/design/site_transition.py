@@ -22,7 +22,10 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
 
     ``excluded_hosts`` are the hosts that the operator has left out with ``--without``.
     """
-    if current.sites and not target.spec.sites:
+    if current.sites and not current.standby_site:
+        if not has_same_placement(current, layout_of(target)):
+            yield "the last apply did not record which site is the standby. Apply the previous file once"
+    elif current.sites and not target.spec.sites:
         yield from _removal_obstacles(current, target, excluded_hosts)
     elif current.standby_site and not target.spec.sites:
         yield (

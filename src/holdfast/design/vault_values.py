@@ -3,9 +3,11 @@
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from types import MappingProxyType
 from typing import Any
 
+from holdfast.design import formats
 from holdfast.design.layout import Layout
 from holdfast.design.placement import keep_histories_in_place
 from holdfast.host import records
@@ -35,10 +37,12 @@ def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> 
     ``read_state_file`` returns the contents of a JSON file in the cluster's state folder, or {}.
     """
     vault = read_state_file("vault.json")
+    formats.refuse_newer_format("the state folder", vault.get(formats.FORMAT_KEY), formats.STATE_FORMAT)
     layout = _read_layout(read_state_file)
     # There is no layout before the first apply. A damaged one is reported by the commands that need it.
     with suppress(ValueError):
-        spec = keep_histories_in_place(spec, records.load(Layout, layout))
+        spec = keep_histories_in_place(spec, records.load(Layout, formats.migrate_layout(layout)))
+    detect_first_layer = partial(formats.detect_first_layer, vault=vault, applied_members=layout.get("members", ()))
     variables: dict[str, tuple[str, ...]] = {}
     for name in sorted(vault):
         # A variable that an operator has set is stored as PREFIX/LAYER/VARIABLE.
@@ -53,7 +57,8 @@ def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> 
             name.removeprefix(IMPORTED_PREFIX) for name in sorted(vault) if name.startswith(IMPORTED_PREFIX)
         ),
         live_imports=MappingProxyType(live_imports_in(vault)),
-        first_layers=MappingProxyType(find_first_layers(spec, vault, layout.get("members", ()))),
+        first_layers=MappingProxyType(find_first_layers(spec, vault, detect_first_layer)),
+        has_mixed_backups=formats.has_mixed_backups(vault),
         stagings=stagings_in(vault, spec.layers),
         lost_hosts=lost_hosts_in(vault),
         rotation=Phase(vault.get(PHASE_KEY, "")),

@@ -33,6 +33,8 @@ class LedgerEntry(TypedDict):
 class Ledger(TypedDict):
     """The content of the ledger. It is plain JSON, because the server passes it on to the operator unchanged."""
 
+    # The number of the ledger's format. It is missing until a version from 2.0 on has applied the host.
+    format: NotRequired[int]
     files: dict[str, LedgerEntry]
     units: dict[str, dict[str, str]]
     # The action that is still pending for each unit: "reload" or "restart".

@@ -5,7 +5,7 @@ whatever its name is, and keeps them when other layers are added or removed. The
 names. A cluster file does not tell which layer came first, so the vault records it.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from zlib import crc32
 
 from holdfast.model.grouping import group_by_key
@@ -39,20 +39,16 @@ def port_slot_of(name: str) -> int:
     return _PORT_SLOTS if name == "database" else crc32(name.encode()) % _PORT_SLOTS
 
 
-def find_first_layers(spec: Spec, vault: Mapping[str, str], applied_members: Collection[str]) -> dict[str, str]:
+def find_first_layers(spec: Spec, vault: Mapping[str, str], detect: Callable[[list[Layer]], str]) -> dict[str, str]:
     """Return the first layer's name by engine, for `Spec.first_layers`.
 
-    A vault of version 1.0.0 does not record first layers. The first layer is then the one whose name is in
-    ``applied_members``, the names of the members that the last apply has set up.
+    ``detect`` picks the first of an engine's layers if the vault does not record it, or returns "".
     """
     first_layers = {}
     for engine, layers in group_by_key((layer.engine, layer) for layer in _eligible_layers(spec)).items():
         key = f"{FIRST_LAYER_PREFIX}{engine}"
         if len(layers) > 1 or key + _FIXED_SUFFIX in vault:
-            applied_names = (
-                layer.name for layer in layers if layer.name in applied_members and not _has_own_secrets(layer, vault)
-            )
-            first_layers[engine] = vault.get(key) or next(applied_names, layers[0].kind)
+            first_layers[engine] = vault.get(key) or detect(layers) or layers[0].kind
     return first_layers
 
 
@@ -63,11 +59,6 @@ def first_layer_records(spec: Spec) -> Iterator[tuple[str, str]]:
         yield key, _first_layer_name(spec, layer)
         if distinguishing_name(spec, layer):
             yield key + _FIXED_SUFFIX, "yes"
-
-
-def _has_own_secrets(layer: Layer, vault: Mapping[str, str]) -> bool:
-    """Return whether the vault has secrets under a layer's name, left from an engine that the layer used before."""
-    return any(name.startswith(f"{layer.kind}-{layer.name}/") for name in vault)
 
 
 def _eligible_layers(spec: Spec) -> list[Layer]:

@@ -266,6 +266,7 @@ class Spec:
     - ``imported_layers``: the applications that no longer wait for an import, and are therefore open to visitors.
     - ``live_imports``: by application, the imports that are replicating from an old server.
     - ``first_layers``: by engine, the layer that has the standard paths and ports; see `model/first_layers.py`.
+    - ``has_mixed_backups``: whether a version before 1.0 has stored database backups in the repository of files.
     - ``sites``: either none or two; the standby is the last.
     - ``site`` and ``other_site``: set only if `at` has narrowed the spec to one site. Components get such a spec.
     - ``site_number``: the number of this site, or of the first site if the spec covers both. Use the number in the
@@ -293,6 +294,7 @@ class Spec:
     imported_layers: tuple[str, ...] = ()
     live_imports: Mapping[str, LiveImport] = field(default_factory=dict)
     first_layers: Mapping[str, str] = field(default_factory=dict)
+    has_mixed_backups: bool = False
     stagings: Mapping[str, Staging] = field(default_factory=dict)
     lost_hosts: tuple[LostHost, ...] = ()
     rotation: Phase = Phase.NONE

@@ -56,13 +56,14 @@ def new_successor_authority(authority: CertifiedKey, now: datetime) -> Certified
 
 
 def renew_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
-    """Return the CA, signed again if it expires soon.
+    """Return the CA, signed again if it expires soon, or may not sign intermediate CAs.
 
     The key and the name stay the same. A client that trusts the old CA certificate therefore accepts certificates
     that were signed directly by the new one, and vice versa.
     """
     ca = _load_certificate(authority.certificate)
-    if ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
+    can_delegate = ca.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0
+    if can_delegate and ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
         return authority
     return _make_self_signed_ca(ca.subject, _load_private_key(authority), now)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from holdfast.design.cluster_status import NOT_ASKED, Status, derive_status
 from holdfast.design.design import Design
+from holdfast.design.formats import refuse_newer_host
 from holdfast.design.references import refuse_unknown_references
 from holdfast.design.refusals import refuse_unsafe_applications
 from holdfast.model.backup import BackupListing
@@ -49,7 +50,6 @@ from holdfast.runner.runs import Run, record_run
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import ConnectFormerHost, Transition, forget_layout, refuse_layout
 from holdfast.runner.vault import Vault
-from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 from holdfast.wire.base import Wire
 
 # Once the lock is held, a plan is normally made again and compared with the confirmed one. That is skipped for a plan
@@ -152,6 +152,9 @@ class Cluster:
         for step in operation.steps:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
+                # Other commands may apply a plan without showing it, and the pause must be announced.
+                if step.pauses and not operation.command.startswith(("apply", "replace", "restore --survivor")):
+                    raise RunError("the servers run a version before 1.1: update them with holdfast apply first")
         with record_run(self.file, operation.command, self.design.digest) as run:
             async with self.begin_run(run, operation.command) as ctx:
                 for step in operation.steps:
@@ -195,6 +198,7 @@ class Cluster:
         await asyncio.to_thread(before_changes)
         # Save the new secrets before the servers use them: they must not exist only on this computer.
         await self.save_state(ctx, command)
+        await converge.pause_old_services(ctx, plan)
         push_state = partial(self.save_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._placeholder_values, push_state)
         self.vault.store_public_keys(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
@@ -277,10 +281,13 @@ class Cluster:
         refuse_unknown_references(self.file, self.design)
         refuse_unsafe_applications(self.file, self.design)
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
-        moves = await self._transition().check_and_describe(fleet, host_states)
+        transition = self._transition()
+        if plan.pauses and any(phase.regrouped_components or phase.transfers for phase in transition.phases):
+            raise RunError("servers of a version before 1.1 cannot join or leave: apply the previous file first")
+        moves = await transition.check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
         restarted_members = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
-        if not restarted_members:
+        if not restarted_members or plan.pauses:
             return plan
         return with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted_members))
 
@@ -296,10 +303,7 @@ class Cluster:
 
     def _refuse_incompatible_hosts(self, host_states: Mapping[str, HostState]) -> None:
         for host, host_state in host_states.items():
-            applied_version = host_state.ledger.get("version", "")
-            refuse_newer(host, applied_version)
-            if host_state.ledger["design"] and not applied_version:
-                raise RunError(f"{host} was last applied by {OBSOLETE_VERSION}")
+            refuse_newer_host(host, host_state.ledger)
             if host_state.ledger["vault"] not in ("", self.vault.id):
                 raise RunError(
                     f"{host} was set up with other secrets than those in {self.vault.path}. Replacing them would "

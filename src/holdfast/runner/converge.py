@@ -7,9 +7,11 @@ begins; see `gate.py`.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, dropwhile
+from typing import Unpack
 
 from holdfast import __version__
 from holdfast.design.design import Design
+from holdfast.design.formats import EARLY_LEDGER_FORMAT, LEDGER_FORMAT
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
@@ -32,7 +34,7 @@ from holdfast.runner.gate import (
 )
 from holdfast.runner.key_pairs import ensure_key_pairs
 from holdfast.runner.onhost.requests import ActRequest
-from holdfast.runner.plan import FOREIGN_KEY_PREFIX, Change, Plan, member_changes
+from holdfast.runner.plan import FOREIGN_KEY_PREFIX, PAUSE_KEY_PREFIX, Change, Plan, member_changes
 from holdfast.runner.remote_tasks import carry_out, run_once
 
 # A stage that still has changes after this many rounds will never converge.
@@ -68,7 +70,9 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
     # Once for all hosts and applications, so that these waits do not add up.
     await gate.wait_until_stable(ctx, _started_applications(ctx, plan))
     other_removals = [change for change in removals if change.member.component not in separate_names]
-    await _remove_obsolete(ctx, other_removals, is_last=True)
+    await _remove_obsolete(
+        ctx, other_removals, design=ctx.design.digest, design_version=__version__, format=LEDGER_FORMAT
+    )
 
 
 def _started_applications(ctx: RunContext, plan: Plan) -> list[Member]:
@@ -146,6 +150,24 @@ async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
         if units:
             ctx.report(f"{host}: stopping and disabling {', '.join(units)}")
             await act(ctx, host, wire, {"stop": units})
+
+
+async def pause_old_services(ctx: RunContext, plan: Plan) -> None:
+    """Stop and disable the services in `Plan.pauses`, the last stage first. The apply starts them again.
+
+    The hosts' ledgers keep the early format until all services have stopped, so an interrupted pause is repeated.
+    """
+    if not plan.pauses:
+        return
+    await _remove_obsolete(ctx, (), format=EARLY_LEDGER_FORMAT)
+    # Packages may take long to install, or fail. The site is still up meanwhile.
+    await install_prerequisites(ctx, plan)
+    await _deliver_releases(ctx, plan)
+    ctx.report("the pause begins: stopping all services")
+    for changes in group_by_key((change.member.component, change) for change in reversed(plan.pauses)).values():
+        stops = [replace(change, key=change.key.replace(PAUSE_KEY_PREFIX, "unit:", 1)) for change in changes]
+        await _remove_obsolete(ctx, stops)
+    await _remove_obsolete(ctx, (), format=LEDGER_FORMAT)
 
 
 async def _apply_stage(
@@ -380,9 +402,8 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
     return await carry_out(ctx, component.leading.switchover(ctx.design.contexts[member], successor))
 
 
-async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], is_last: bool = False) -> None:
-    """Remove files and units that the design no longer has. With ``is_last``, the ledgers record the design."""
-    ledger_entries: ActRequest = {"design": ctx.design.digest, "design_version": __version__} if is_last else {}
+async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], **ledger_entries: Unpack[ActRequest]) -> None:
+    """Remove files and units that the design no longer has. Each host adds ``ledger_entries`` to its ledger."""
 
     def make_request(host: str) -> ActRequest:
         keys = [change.key for change in removals if change.member.host == host]

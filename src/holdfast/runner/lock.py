@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager
 from pathlib import Path
 
+from holdfast.design.formats import refuse_newer_host
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
 from holdfast.runner.errors import LockedError
@@ -12,7 +13,6 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.folder import describe_owner, named_lock, owner_record
 from holdfast.runner.onhost.requests import HOLD, HoldRequest
 from holdfast.runner.vault import FOLDER
-from holdfast.runner.version import refuse_newer
 from holdfast.wire.base import Wire
 
 # The interval between heartbeats. A server releases the lock after 30 s without one (`runner/onhost/hold.py`).
@@ -41,7 +41,7 @@ async def _hold_lock(host: str, wire: Wire, command: str) -> AsyncIterator[Data]
     async with aclosing(lines):
         if not answer["held"]:
             raise LockedError(f"{host}: {describe_owner(answer['holder'])}")
-        refuse_newer(host, answer.get("version", ""))
+        refuse_newer_host(host, answer)
         yield answer["running_task"]
 
 

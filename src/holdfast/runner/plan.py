@@ -12,6 +12,7 @@ from hashlib import sha256
 from typing import Any
 
 from holdfast.design.design import Design, find_new_defaults
+from holdfast.design.formats import has_old_defaults, needs_pause
 from holdfast.design.render import describe_part
 from holdfast.model.member import Member
 from holdfast.model.new_defaults import NewDefault
@@ -31,10 +32,15 @@ from holdfast.model.parts import (
 )
 from holdfast.model.probes import Reading
 from holdfast.runner.manifest import is_on_servers
-from holdfast.runner.version import has_old_defaults
 
 # The key prefix of a change that stops a service which Holdfast does not manage.
 FOREIGN_KEY_PREFIX = "foreign:"
+# The key prefix of a change that stops a service for the pause of an update from a version before 1.1.
+PAUSE_KEY_PREFIX = "pause:"
+_PAUSE_NOTE = (
+    "these servers were set up by a version before 1.1, so the update needs ONE PAUSE: all services stop on all "
+    "hosts, and the site is down until the apply has started them again. Databases, files and backups stay"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +133,11 @@ class Plan:
         return tuple(change for change in self.changes if change.effect is Effect.TAKEOVER)
 
     @property
+    def pauses(self) -> tuple[Change, ...]:
+        """The changes that stop the services of a version before 1.1."""
+        return tuple(change for change in self.changes if change.key.startswith(PAUSE_KEY_PREFIX))
+
+    @property
     def fingerprint(self) -> str:
         """A digest of the changes: two plans with the same fingerprint do the same thing.
 
@@ -176,6 +187,9 @@ def make_plan(
             changes_of_member += tuple(_dependent_step_changes(member, parts, host_states[host], changes_of_member))
             changes += sorted(changes_of_member, key=lambda change: part_order[change.key])
     notes += _describe_removed_applications(design, changes)
+    if any(needs_pause(host_state.ledger) for host_state in host_states.values()):
+        changes += _plan_pause(design, host_states)
+        notes.append(_PAUSE_NOTE)
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage_index(design, change)))
     ledgers = {host: host_state.ledger for host, host_state in host_states.items()}
     new_hosts = tuple(sorted(host for host, ledger in ledgers.items() if not (ledger["vault"] or ledger["design"])))
@@ -191,6 +205,16 @@ def make_plan(
         unfinished=unfinished,
         new_defaults=find_new_defaults(design) if any(map(has_old_defaults, ledgers.values())) else (),
     )
+
+
+def _plan_pause(design: Design, host_states: Mapping[str, HostState]) -> Iterator[Change]:
+    """Yield a change for each service on every host. System components, such as the firewall, keep running."""
+    system_names = {name for name, component in design.components.items() if component.system}
+    for host_state in host_states.values():
+        for unit, entry in host_state.ledger["units"].items():
+            member = _parse_member(entry["member"])
+            if member.component not in system_names:
+                yield Change(member, PAUSE_KEY_PREFIX + unit, "~", Effect.RESTART, f"stop {unit} for the pause")
 
 
 def _stage_index(design: Design, change: Change) -> int:

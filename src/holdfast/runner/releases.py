@@ -20,7 +20,8 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
-from holdfast.design.release_records import AFTER_1_0_KEY, AFTER_1_1_KEY, TRIED_KEY, release_file
+from holdfast.design.formats import AFTER_1_0_KEY, AFTER_1_1_KEY
+from holdfast.design.release_records import TRIED_KEY, release_file
 from holdfast.host.errors import HostError
 from holdfast.host.files import move, naming, remove, replace, temporary_folder, write
 from holdfast.model.recipe import split_release_name
@@ -219,13 +220,16 @@ class Releases:
         make_private_folder(self.folder)
         replace(path.resolve(), json.dumps(record) + "\n", 0o600)
 
+    def recorded_digests(self) -> set[str]:
+        """Return the digests of the releases in all histories, including those of unfinished rollbacks."""
+        history_files = (*self._history_files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
+        releases = (release for path in history_files for release in _history_of(_read_record(path)))
+        return {digest for release in releases for digest in split_release_name(release) if digest}
+
     def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
         claim(self.folder)
-        history_files = (*self._history_files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
-        releases = (release for path in history_files for release in _history_of(_read_record(path)))
-        needed_digests = {digest for release in releases for digest in split_release_name(release)}
-        needed_digests &= self.stored_digests()
+        needed_digests = self.recorded_digests() & self.stored_digests()
         needed_digests |= {piece for digest in needed_digests for piece in pieces_of(self._path(digest))}
         for unused_digest in self.stored_digests() - needed_digests:
             self._checksum_file(unused_digest).unlink(missing_ok=True)

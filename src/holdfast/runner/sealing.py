@@ -1,14 +1,16 @@
 """The files of the cluster's sealed (encrypted and authenticated) state: their names and their format.
 
 A server or storage that holds the files could rename them, swap them or return old versions. To detect that, each
-file is sealed together with its name, and the file ``current`` lists the SHA-256 of all others.
+file is sealed together with its name, and the file ``current`` lists the SHA-256 of all others. Versions
+before 1.0 did neither: their files are *unbound*.
 """
 
 import io
 import json
 import os
 import tarfile
-from collections.abc import Mapping
+import zlib
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any
@@ -16,11 +18,17 @@ from typing import Any
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from holdfast.design.formats import SEALED_FORMAT, refuse_newer_format
+from holdfast.runner.onhost.pieces import PIECE_NAME_PATTERN
+from holdfast.runner.vault import RECOVERY
+
 # The name of the file that lists all other files.
 CURRENT = "current"
 # Once decrypted, ``current`` is a tar archive that contains these files, among others. The manifest maps the digest
 # of each release to the SHA-256 of that release's archive.
 VAULT, STAMP, MANIFEST = "vault.json", "state.json", "manifest.json"
+# This file in it has the number of the format. It is sealed too, so no server can claim a newer one.
+FORMAT = "sealed-format.json"
 _NONCE_BYTES, _TAG_BYTES = 12, 16
 
 
@@ -48,12 +56,13 @@ class Stamp:
 class CurrentFile:
     """A decrypted and verified ``current`` file.
 
-    ``archive`` is a tar archive of the whole state except the releases. ``manifest`` has the releases' checksums.
+    ``archive`` is a tar archive of the whole state except the releases. ``manifest`` has the releases' checksums,
+    and is None if the file is unbound.
     """
 
     archive: bytes
     stamp: Stamp
-    manifest: Mapping[str, str]
+    manifest: Mapping[str, str] | None
 
 
 def seal(key: str, name: str, data: bytes) -> bytes:
@@ -63,18 +72,17 @@ def seal(key: str, name: str, data: bytes) -> bytes:
 
 
 def open_current(key: str, sealed: bytes) -> CurrentFile | None:
-    """Decrypt a ``current`` file; return None if the key is wrong, or the file was altered or swapped."""
-    if archive := unseal(key, CURRENT, sealed):
-        return CurrentFile(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
-    return None
+    """Decrypt a ``current`` file; return None if the key is wrong, or the file was altered or swapped.
 
-
-def is_obsolete(key: str, sealed: bytes) -> bool:
-    """Return whether a file was sealed by Holdfast 0.1.0.
-
-    That version did not seal the name together with the content, so such a file may have been swapped for another.
+    Raises NewerFormatError.
     """
-    return unseal(key, name="", sealed=sealed) is not None
+    if archive := unseal(key, CURRENT, sealed):
+        refuse_newer_format("the sealed state", _read_json_member(archive, FORMAT).get("format"), SEALED_FORMAT)
+        return CurrentFile(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
+    # An unbound file may be a release, into which a build server could have put a forged vault and stamp.
+    if (archive := unseal(key, "", sealed)) and _has_vault(key, archive):
+        return CurrentFile(archive, Stamp(**_read_json_member(archive, STAMP)), None)
+    return None
 
 
 def sealed_name(key: str, checksum: str) -> str:
@@ -89,6 +97,29 @@ def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
     """Decrypt a release's archive; return None if that fails, or if its SHA-256 is not ``checksum``."""
     archive = unseal(key, sealed_name(key, checksum), sealed)
     return archive if archive and sha256(archive).hexdigest() == checksum else None
+
+
+def unbound_names(key: str, names: Iterable[str]) -> dict[str, str]:
+    """Return the names of unbound releases by their digests. Version 0.2.0 added a hash of the key to each name."""
+    key_suffix = "." + sha256(f"holdfast names {_normalise_key(key)}".encode()).hexdigest()[:8]
+    archive_names = {name.removesuffix(key_suffix): name for name in sorted(names)}
+    digests = {plain.removesuffix(".tar.gz"): name for plain, name in archive_names.items() if ".tar.gz" in plain}
+    return {digest: name for digest, name in digests.items() if PIECE_NAME_PATTERN.fullmatch(digest)}
+
+
+def open_unbound_release(key: str, sealed: bytes) -> bytes | None:
+    """Decrypt an unbound release, which may be another one than its name says. None for a ``current`` file."""
+    archive = unseal(key, "", sealed)
+    return archive if archive and not _has_vault(key, archive) else None
+
+
+def _has_vault(key: str, archive: bytes) -> bool:
+    """Return whether an archive holds the key that sealed it. Every ``current`` does; no server can forge that."""
+    try:
+        vault = _read_json_member(archive, VAULT)
+    except (tarfile.TarError, zlib.error, OSError, EOFError, ValueError, RecursionError):
+        return False
+    return isinstance(vault, dict) and _normalise_key(str(vault.get(RECOVERY))) == _normalise_key(key)
 
 
 def _read_json_member(archive: bytes, name: str) -> Any:

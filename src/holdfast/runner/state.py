@@ -19,6 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from holdfast.design.design import Design
+from holdfast.design.formats import SEALED_FORMAT
 from holdfast.host import files
 from holdfast.host.files import write
 from holdfast.model.aliases import respell_command
@@ -33,7 +34,7 @@ from holdfast.runner.onhost.requests import STATE, StateRequest
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import ROLLBACK_PREFIX, Releases, pack_to_bytes
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, get_operator_name
-from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Stamp
+from holdfast.runner.sealing import CURRENT, FORMAT, MANIFEST, STAMP, VAULT, Stamp
 from holdfast.runner.vault import RECOVERY, Vault
 from holdfast.runner.vault_file import mark_sent, read_values
 from holdfast.wire.base import Wire, single_chunk
@@ -161,7 +162,9 @@ def _is_private(design: Design, host: str) -> bool:
 def _pack_current(folder: Path, manifest: Mapping[str, str], interim: bool) -> bytes:
     with TemporaryDirectory() as temp_dir:
         write(Path(temp_dir, MANIFEST), json.dumps(manifest))
-        return pack_to_bytes(((MANIFEST, Path(temp_dir, MANIFEST), 0o600), *_list_small_files(folder, interim)))
+        write(Path(temp_dir, FORMAT), json.dumps({"format": SEALED_FORMAT}))
+        own_files = ((name, Path(temp_dir, name), 0o600) for name in (FORMAT, MANIFEST))
+        return pack_to_bytes((*own_files, *_list_small_files(folder, interim)))
 
 
 def _list_small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]:

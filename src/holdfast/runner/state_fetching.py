@@ -23,15 +23,16 @@ from holdfast.runner.lab_state import HOST_KEYS, LAYOUT, has_changed_real_server
 from holdfast.runner.onhost.archives import extract_safely
 from holdfast.runner.onhost.requests import STATE, STORAGE, StateRequest, StorageRequest
 from holdfast.runner.releases import Releases
-from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, CurrentFile, Stamp
+from holdfast.runner.sealing import CURRENT, FORMAT, MANIFEST, STAMP, VAULT, CurrentFile, Stamp
 from holdfast.runner.state import FORMER_LAYOUT, decode_base64, list_server_states, parse_claimed_stamp, read_stamp
 from holdfast.runner.vault import make_private_folder
 from holdfast.runner.vault_file import adopt_vault, read_values
-from holdfast.runner.version import OBSOLETE_VERSION
 from holdfast.wire.base import Wire, WireError
 
 # These files are not restored after a total loss. All servers are new then, and have other SSH host keys.
 _SERVER_SPECIFIC_FILES = (HOST_KEYS, LAYOUT)
+# Puts a question to the operator, and raises KnownError unless they agree.
+Confirm = Callable[[str], None]
 
 
 class NoStateError(RunError):
@@ -56,7 +57,6 @@ class _SealedCopy:
 
     - ``current``: the decrypted file ``current``; None if the key does not decrypt it.
     - ``claimed_stamp``: the unverified stamp from a server's ledger.
-    - ``is_obsolete``: whether the files were sealed by Holdfast 0.1.0, whose format is no longer accepted.
     """
 
     location: str
@@ -64,16 +64,15 @@ class _SealedCopy:
     read: Callable[[str], Awaitable[bytes]]
     current: CurrentFile | None
     claimed_stamp: Stamp
-    is_obsolete: bool
 
 
-async def pull(fleet: Fleet, key: str, folder: Path) -> JoinResult:
+async def pull(fleet: Fleet, key: str, folder: Path, confirm: Confirm) -> JoinResult:
     """Install the newest state from the servers in an operator's folder.
 
     Raises NoStateError if all servers report that they have none. Raises RunError if the key does not decrypt the
     state, or the folder has a newer one.
     """
-    return await _install_newest(await _fetch_server_copies(fleet, key), key, folder)
+    return await _install_newest(await _fetch_server_copies(fleet, key), key, folder, confirm)
 
 
 async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
@@ -108,7 +107,6 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_SealedCopy]:
             partial(_read_sealed_file, wire),
             sealing.open_current(key, sealed),
             parse_claimed_stamp(answer["stamp"]),
-            sealing.is_obsolete(key, sealed),
         )
 
     answers, failures = await run_on_hosts(fleet, fetch_copy)
@@ -127,7 +125,7 @@ async def _read_sealed_file(wire: Wire, name: str) -> bytes:
 
 
 async def pull_from_storage(
-    wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path
+    wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path, confirm: Confirm
 ) -> JoinResult:
     """Fetch the newest off-site state through a server, and install it in an operator's folder.
 
@@ -152,10 +150,10 @@ async def pull_from_storage(
             reasons.append(f"{state_copy.location} has no state of this cluster")
     if not fetched_copies:
         raise RunError("\n".join(("no server has the cluster's state, and no backup storage returned it:", *reasons)))
-    return await _install_newest(fetched_copies, key, folder, _SERVER_SPECIFIC_FILES)
+    return await _install_newest(fetched_copies, key, folder, confirm, _SERVER_SPECIFIC_FILES)
 
 
-async def pull_from_folder(source_folder: Path, key: str, folder: Path) -> JoinResult:
+async def pull_from_folder(source_folder: Path, key: str, folder: Path, confirm: Confirm) -> JoinResult:
     """Install the state from ``source_folder``, such as a folder restored from backups after all servers were lost.
 
     Raises RunError if ``source_folder`` has no state, the key does not decrypt it, or the operator's folder has a
@@ -164,7 +162,8 @@ async def pull_from_folder(source_folder: Path, key: str, folder: Path) -> JoinR
     if not (source_folder / CURRENT).is_file():
         raise RunError(f"{source_folder} has no file {CURRENT}: it is not a copy of a cluster's state")
     files = {path.name: path.read_bytes() for path in source_folder.iterdir() if path.is_file()}
-    return await _install_newest([_make_copy(str(source_folder), files, key)], key, folder, _SERVER_SPECIFIC_FILES)
+    copy = _make_copy(str(source_folder), files, key)
+    return await _install_newest([copy], key, folder, confirm, _SERVER_SPECIFIC_FILES)
 
 
 def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _SealedCopy:
@@ -172,13 +171,11 @@ def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _SealedCo
         return files[name]
 
     current = sealing.open_current(key, files[CURRENT])
-    return _SealedCopy(location, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
+    return _SealedCopy(location, frozenset(files), read, current, Stamp())
 
 
 def _select_newest(copies: Sequence[_SealedCopy]) -> CurrentFile:
-    """Return the state with the highest sealed stamp. Raises WrongKeyError, or RunError for a state of 0.1.0."""
-    if all(copy.is_obsolete for copy in copies):
-        raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
+    """Return the state with the highest sealed stamp. Raises WrongKeyError."""
     decrypted_states = [copy.current for copy in copies if copy.current]
     newest = max(decrypted_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
     # An outdated recovery key still decrypts the copies on servers that missed its replacement. So accept the key
@@ -199,20 +196,31 @@ def _list_copy_warnings(copies: Sequence[_SealedCopy], stamp: Stamp) -> Iterator
 
 
 async def _install_newest(
-    copies: Sequence[_SealedCopy], key: str, folder: Path, excluded: tuple[str, ...] = ()
+    copies: Sequence[_SealedCopy], key: str, folder: Path, confirm: Confirm, excluded: tuple[str, ...] = ()
 ) -> JoinResult:
     """Install the newest state in a folder, except the ``excluded`` files. Raises RunError if the folder is newer."""
     current = _select_newest(copies)
     claim(folder)
     if read_stamp(folder).number > current.stamp.number:
         raise RunError(f"{folder} is newer than the stored state of {current.stamp.at}: nothing was changed")
-    _refuse_other_origin(current, folder)
+    with _unpack_temporarily(current.archive, folder) as temp_dir:
+        # Read the vault now, because a newer format must be refused before anything changes.
+        vault_values = read_values(temp_dir / VAULT, owner="the sealed state")
+        recorded_digests = Releases(temp_dir).recorded_digests()
+        _refuse_other_origin(has_changed_real_servers(temp_dir), folder)
     releases, warnings = Releases(folder), list(_list_copy_warnings(copies, current.stamp))
-    local_digests = releases.stored_digests()
-    for digest, checksum in sorted(current.manifest.items()):
-        if digest in local_digests and releases.checksum(digest) == checksum:
-            continue
-        if archive := await _fetch_verified_release(copies, key, checksum):
+    if current.manifest is None:
+        holders = [copy for copy in copies if copy.current == current]
+        fetchers = _find_unbound_releases(holders, key, recorded_digests, releases, confirm)
+    else:
+        local_digests = releases.stored_digests()
+        fetchers = {
+            digest: partial(_fetch_verified_release, copies, key, checksum)
+            for digest, checksum in current.manifest.items()
+            if digest not in local_digests or releases.checksum(digest) != checksum
+        }
+    for digest, fetch in sorted(fetchers.items()):
+        if archive := await fetch():
             with releases.open_new_archive(digest) as file:
                 file.write(archive)
         else:
@@ -221,20 +229,18 @@ async def _install_newest(
     with _unpack_temporarily(current.archive, folder) as temp_dir:
         if LAYOUT in excluded and (temp_dir / LAYOUT).is_file():
             write(temp_dir / FORMER_LAYOUT, (temp_dir / LAYOUT).read_bytes())
-        for name in adopt_vault(folder, read_values(temp_dir / VAULT)):
+        for name in adopt_vault(folder, vault_values):
             _, layer, variable = name.split("/")
             warnings.append(f"kept this folder's change of {variable.upper()} for {layer}, which is not applied yet")
         # Move the stamp last, so that a partly updated folder still counts as stale.
-        skipped_names = (MANIFEST, VAULT, *excluded)
+        skipped_names = (FORMAT, MANIFEST, VAULT, *excluded)
         files = (path for path in temp_dir.rglob("*") if path.is_file() and path.name not in skipped_names)
         _move(sorted(files, key=lambda path: path.name == STAMP), temp_dir, folder)
     return JoinResult(current.stamp, tuple(warnings))
 
 
-def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
+def _refuse_other_origin(is_real: bool, folder: Path) -> None:
     """Raise RunError if the state is from real servers and the folder belongs to a lab, or the other way round."""
-    with _unpack_temporarily(current.archive, folder) as temp_dir:
-        is_real = has_changed_real_servers(temp_dir)
     if is_real and has_lab(folder):
         raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: use another folder")
     if not is_real and has_changed_real_servers(folder):
@@ -253,6 +259,31 @@ async def _fetch_verified_release(copies: Sequence[_SealedCopy], key: str, check
     if reasons:
         raise RunError("\n".join(("a release could not be read from any server; run the command again:", *reasons)))
     return None
+
+
+def _find_unbound_releases(
+    holders: Sequence[_SealedCopy], key: str, recorded_digests: set[str], releases: Releases, confirm: Confirm
+) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
+    """Map the digest of each unbound release that the folder lacks to a function that fetches it.
+
+    ``holders`` are the copies of the newest state. Raises KnownError unless the operator trusts them.
+    """
+    names = sealing.unbound_names(key, (name for copy in holders for name in copy.names))
+    missing_digests = (names.keys() | recorded_digests) - releases.stored_digests()
+    if missing_digests:
+        locations = ", ".join(copy.location for copy in holders)
+        confirm(
+            "A version of Holdfast before 1.0 sealed this state. Its secrets are verified, but its releases could "
+            f"have been swapped for each other, or for older ones. Trust the releases on {locations}?"
+        )
+    return {digest: partial(_fetch_majority_release, holders, key, names.get(digest)) for digest in missing_digests}
+
+
+async def _fetch_majority_release(holders: Sequence[_SealedCopy], key: str, name: str | None) -> bytes | None:
+    """Return the unbound release that most copies have under ``name``; None if there is no such majority."""
+    sealed_files = [await copy.read(name) for copy in holders if name in copy.names]
+    archives = [sealing.open_unbound_release(key, sealed) for sealed in sealed_files]
+    return next((archive for archive in archives if 2 * archives.count(archive) > len(holders)), None)
 
 
 @contextmanager

@@ -10,8 +10,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from holdfast.design.design import Design
+from holdfast.design.formats import migrate_layout
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import (
@@ -63,11 +65,10 @@ def _parse_layout(text: str) -> Layout:
     """Return the layout in a JSON text. Raises ValueError if it is malformed or incomplete.
 
     A missing key must not take its default, which could make an unsettled member count as a full copy of the data.
-    The exceptions are ``survivor`` and ``debian``, which Holdfast 1.0.0 did not write.
     """
-    data = json.loads(text)
+    data = migrate_layout(records.parse(dict[str, Any], text))
     layout = records.load(Layout, data)
-    if missing_keys := records.dump(layout).keys() - data.keys() - {"survivor", "debian"}:
+    if missing_keys := records.dump(layout).keys() - data.keys():
         raise ValueError(f"it lacks {', '.join(sorted(missing_keys))}")
     return layout
 

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
+from holdfast.design.formats import migrate_vault
 from holdfast.design.load import read_small_text
 from holdfast.host import files, records
 from holdfast.model.first_layers import FIRST_LAYER_PREFIX, first_layer_records
@@ -45,7 +46,6 @@ from holdfast.runner.authority import (
 from holdfast.runner.folder import VAULT_FILE, FolderChangedError
 from holdfast.runner.key_leaks import refuse_master_keys
 from holdfast.runner.vault_file import VaultError, merging_changes, read_values
-from holdfast.runner.version import OBSOLETE_VERSION
 
 FOLDER = ".holdfast"
 # The path of the lab's SSH key within FOLDER. The file exists only while there is a lab.
@@ -54,8 +54,6 @@ LAB_KEY_FILE = "ssh/id_ed25519"
 CA = "pki/ca"
 # The CA certificate that users import into browsers and clients.
 BROWSER_CA = "pki/people"
-# This value marks a vault that has a separate CA for each purpose. Only vaults from before 1.0.0 can lack it.
-SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
 RECOVERY = "vault/recovery"
@@ -112,6 +110,7 @@ class Vault:
                 f"{self.path} belongs to cluster {self._values[CLUSTER]}, not {design.spec.name}: "
                 "keep each cluster file in a folder of its own"
             )
+        self._values = migrate_vault(self._values)
         for secret in design.secrets():
             self._ensure_secret(secret)
         self._values.update(first_layer_records(design.spec))
@@ -143,9 +142,6 @@ class Vault:
 
     def _ensure_certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return the certificates and intermediate CAs that servers need, and the root CAs that they trust."""
-        if not self.is_new and SEPARATE_CAS not in self._values:
-            raise VaultError(f"{self.path} was written by {OBSOLETE_VERSION}")
-        self._values[SEPARATE_CAS] = "yes"
         certificates = design.certificates()
         purposes = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
         authorities = {name: self._ensure_authority(name, design.spec.name, purposes[name], now) for name in purposes}

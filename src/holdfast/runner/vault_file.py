@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from holdfast.design.formats import FORMAT_KEY, STATE_FORMAT, refuse_newer_format
 from holdfast.host import files
 from holdfast.model.errors import KnownError
 from holdfast.runner.folder import UNSENT_FILE, VAULT_FILE, FolderChangedError, claim, is_mergeable, vault_lock
@@ -16,14 +17,16 @@ class VaultError(KnownError):
     """The vault cannot be read or does not belong to this cluster; the message gives the remedy."""
 
 
-def read_values(path: Path) -> dict[str, str]:
-    """Return the values in a vault's file; none if there is no such file. Raises VaultError."""
+def read_values(path: Path, owner: str = "the state folder") -> dict[str, str]:
+    """Return the values in a vault's file; none if there is no such file. Raises VaultError, NewerFormatError."""
     try:
-        return dict(json.loads(path.read_text()))
+        values = dict(json.loads(path.read_text()))
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, TypeError) as error:
         raise VaultError(f"{path} cannot be read: {error}") from error
+    refuse_newer_format(owner, values.get(FORMAT_KEY), STATE_FORMAT)
+    return values
 
 
 @contextmanager

@@ -323,7 +323,7 @@ ITEMS = (
         "drills.md",
         _check_drills,
     ),
-    Item("applied", "The servers match the cluster file", "Run `holdfast apply`.", "upgrade.md", _check_applied),
+    Item("applied", "The servers match the cluster file", "Run `holdfast apply`.", "settings.md", _check_applied),
     Item(
         "health",
         "The cluster is healthy, without warnings",

@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from getpass import getpass
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lab_state import HOST_KEYS
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.state_fetching import (
+    Confirm,
     JoinResult,
     NoStateError,
     WrongKeyError,
@@ -24,7 +26,7 @@ from holdfast.runner.state_fetching import (
     pull_from_storage,
 )
 from holdfast.runner.vault import Vault
-from holdfast.views.terminal import say
+from holdfast.views.terminal import confirm, say
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import fetch_host_key
@@ -33,22 +35,23 @@ from holdfast.workflows.clusters import address_of, open_cluster
 HOST_KEYS_VARIABLE = "HOLDFAST_HOST_KEYS"
 
 
-def join_cluster(file: Path, backup_folder: Path | None, fingerprints: Sequence[str] = ()) -> None:
+def join_cluster(file: Path, backup_folder: Path | None, fingerprints: Sequence[str] = (), yes: bool = False) -> None:
     """Fetch the state from the servers, or from its copy in ``backup_folder``. Raises WrongKeyError.
 
-    ``fingerprints`` identify the SSH host keys of new machines.
+    ``fingerprints`` identify the SSH host keys of new machines. ``yes`` trusts releases that cannot be verified.
     """
     cluster = open_cluster(file)
     addresses = [address_of(file, cluster.design.spec, host.name) for host in cluster.design.spec.hosts]
     given_keys = _read_keys_variable(addresses) | asyncio.run(_find_host_keys(addresses, fingerprints))
     _store_host_keys(cluster, given_keys)
+    ask = partial(confirm, yes=yes)
     problem = "the recovery key is missing"
     for recovery_key in _candidate_recovery_keys(cluster.vault):
         try:
             state = asyncio.run(
-                pull_from_folder(backup_folder, recovery_key, cluster.vault.path.parent)
+                pull_from_folder(backup_folder, recovery_key, cluster.vault.path.parent, ask)
                 if backup_folder
-                else _pull_state(cluster, recovery_key, given_keys)
+                else _pull_state(cluster, recovery_key, given_keys, ask)
             )
         except WrongKeyError as error:
             problem = str(error)
@@ -66,12 +69,12 @@ def join_cluster(file: Path, backup_folder: Path | None, fingerprints: Sequence[
     )
 
 
-async def _pull_state(cluster: Cluster, key: str, given_keys: Mapping[str, str]) -> JoinResult:
+async def _pull_state(cluster: Cluster, key: str, given_keys: Mapping[str, str], ask: Confirm) -> JoinResult:
     """Fetch the newest state from the servers, or else from off-site storage. Raises RunError."""
     copies, folder = cluster.design.state_copies(), cluster.vault.path.parent
     async with cluster.require_fleet() as fleet:
         try:
-            return await pull(fleet, key, folder)
+            return await pull(fleet, key, folder, ask)
         except NoStateError:
             if not copies:
                 raise
@@ -79,7 +82,7 @@ async def _pull_state(cluster: Cluster, key: str, given_keys: Mapping[str, str])
         _require_verified_host(address_of(cluster.file, cluster.design.spec, host), given_keys)
         storage_names = " and ".join(dict.fromkeys(state_copy.location for state_copy in copies))
         cluster.on_event(Event(f"no server has the cluster's state: {host} is fetching it from {storage_names}"))
-        return await pull_from_storage(wire, copies, cluster.vault.read_user_files(cluster.design), key, folder)
+        return await pull_from_storage(wire, copies, cluster.vault.read_user_files(cluster.design), key, folder, ask)
 
 
 def _require_verified_host(address: Address, given_keys: Mapping[str, str]) -> None:

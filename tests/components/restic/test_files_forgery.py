@@ -119,6 +119,39 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
         assert [stream.fault for stream in list_snapshots(store) if stream.database] == faults
 
 
+def test_only_adopted_streams_among_the_files_are_restored_until_they_expire(place, monkeypatch, capfd, tmp_path):
+    def store_among_files(name):
+        source = ("--stdin-filename", name, "--stdin-from-command", "--", "echo", name)
+        restic(place, "backup", "--tag=of=galera,what=full", *source)
+
+    def listed():
+        (listing,) = streams.list_streams("galera")
+        assert not listing["error"]
+        return listing["kept"]
+
+    store = replace(place, location=f"{tmp_path}/databases", holds_databases=True, is_maintained_here=True)
+    monkeypatch.setattr(repository, "NAMED_KEY", str(repository.KEY))
+    monkeypatch.setattr(streams, "ADOPTED_FILE", tmp_path / "adopted")
+    records.write(settings.SETTINGS, replace(settings.read_settings(), database_repositories=(store,)))
+    store_among_files("early")
+    assert listed() == []
+    streams.adopt("b")
+    store_among_files("forged")
+    # A host that replaces this one runs the step again.
+    streams.adopt("b")
+    for each in (store, place):
+        retention.expire(each)
+    (early,) = listed()
+    streams.download("b", early.id, early.name)
+    assert capfd.readouterr().out == "early\n"
+
+    streams.upload("b", "galera", streams.FULL, "new", (), ("echo",))
+    assert [stream.name for stream in listed()] == ["early", "new"]
+    retention.expire(place)
+    assert [stream.name for stream in listed()] == ["new"]
+    assert [snapshot.application for snapshot in list_snapshots(place)] == ["app"]
+
+
 def test_a_stream_stays_in_its_layers_repository_and_its_command_sees_no_credentials(
     place: settings.Repository, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

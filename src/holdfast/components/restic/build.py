@@ -143,6 +143,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(part for endpoint in served_endpoints for part in _server_parts(endpoint, context.host.address)),
         *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT, layers=layers),
         *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
+        *_adoption_steps(context),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
 
@@ -164,6 +165,19 @@ def _signing_key_parts(applications: Iterable[str]) -> Iterable[Part]:
         reason = "existing backups are signed with it. The key is useless without access to the backups"
         yield Secret(secret, length=48, no_rotation_reason=reason)
         yield File(f"{FOLDER}/signing/{name}", value_mark(secret), mode=0o600, sensitive=True)
+
+
+def _adoption_steps(context: Context) -> Iterable[Step]:
+    """Yield the steps that adopt the database backups which are among the files; see `service/streams.py`."""
+    if context.spec.has_mixed_backups and databases_with_own_backups(context.spec):
+        for label in (repository.location for repository in maintained_repositories(context)):
+            check_argv = ("grep", "-qsxF", "--", label, "/var/lib/restic/adopted")
+            yield Step(
+                f"adopt the database's backups on {label}",
+                (PROGRAM, "adopt", label),
+                check_argv,
+                timeout_s=DATA_TIMEOUT_S,
+            )
 
 
 def _initial_restore_step(name: str) -> Step:

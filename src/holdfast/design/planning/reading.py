@@ -13,6 +13,7 @@ from typing import Any
 
 from holdfast.design import yamltext
 from holdfast.design.errors import LocatedError, SpecError, did_you_mean
+from holdfast.design.formats import migrate_answer
 from holdfast.design.load import STDIN, cluster_text
 from holdfast.design.planning import software
 from holdfast.design.planning.answers import Answers, App, Business, Extra, Hosting, Loss, SecondPlace, Storage
@@ -316,7 +317,9 @@ def read_answers(text: str, file: str) -> Answers:
     # The databases must fit the applications, so they are read last.
     for key, entry in sorted(root.value.items(), key=lambda item: item[0] == "database"):
         try:
-            texts[key] = validate_answer(key, _as_written(entry.node))
+            question, answer = migrate_answer(key, _as_written(entry.node), root.value)
+            if question:
+                texts[question] = validate_answer(question, answer)
             if key == "database" and not errors:
                 interpret_answers(texts)
         except FieldError as error:

@@ -46,7 +46,7 @@ def answer(request: ActRequest) -> Data:
     """
     release_reserve_if_full()
     ledger = read_ledger()
-    for name in ("vault", "design", "design_version", "version"):
+    for name in ("vault", "design", "design_version", "version", "format"):
         if name in request:
             ledger[name] = request[name]
     write_ledger(ledger)

@@ -51,10 +51,9 @@ def _hold(file: TextIO, owner: Data) -> str:
     # `holdfast diagnose` looks for this line in the journal.
     syslog.openlog("holdfast")
     syslog.syslog(syslog.LOG_NOTICE, f"{owner['user']} on {owner['machine']} runs 'holdfast {owner['command']}'")
-    emit_event(
-        event="answer",
-        answer={"held": True, "holder": "", "running_task": running_task, "version": read_ledger()["version"]},
-    )
+    ledger = read_ledger()
+    written_by = {"version": ledger["version"], "format": ledger.get("format")}
+    emit_event(event="answer", answer={"held": True, "holder": "", "running_task": running_task, **written_by})
     _wait_while_heartbeats_arrive()
     file.truncate(0)
     return ""

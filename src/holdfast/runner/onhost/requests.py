@@ -28,6 +28,7 @@ class ActRequest(TypedDict, total=False):
     version: str
     design: str
     design_version: str
+    format: int
 
 
 class ObserveRequest(TypedDict):

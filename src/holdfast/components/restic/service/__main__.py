@@ -20,6 +20,7 @@ restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   
 restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
 restic-files kept OWNER     list the stored outputs (streams) of a database in every repository, as JSON
 restic-files bring REPOSITORY ID NAME   print the contents of one stream
+restic-files adopt REPOSITORY   trust the streams that a version before 1.0 stored among the files
 These use the repositories of the first database layer. To select another layer, add --layer=NAME.
 
 To read another site's folder in the off-site storages, add --from FOLDER to `list`, `kept` or `bring`, or give
@@ -42,7 +43,7 @@ from .restoring import restore, restore_initial_files
 from .room import serve
 from .rounds import OVERDUE_AFTER_S, back_up_all, run_maintenance
 from .settings import read_settings
-from .streams import download, list_streams, upload
+from .streams import adopt, download, list_streams, upload
 
 # The positional arguments of each subcommand.
 ARGUMENTS = {
@@ -52,6 +53,7 @@ ARGUMENTS = {
     "restore": ("application", "target"),
     "keep": ("repository", "owner", "kind", "name"),
     "kept": ("owner",),
+    "adopt": ("repository",),
     "bring": ("repository", "id", "name"),
 }
 
@@ -84,6 +86,8 @@ def main(args: argparse.Namespace) -> None:
         print(records.to_json(list_streams(args.owner, args.folder, args.layer)))
     elif args.verb == "bring":
         download(args.repository, args.id, args.name, args.folder, args.layer)
+    elif args.verb == "adopt":
+        adopt(args.repository)
     elif args.verb == "serve":
         sys.exit(serve(Path(args.folder), args.command))
     elif args.verb == "list":

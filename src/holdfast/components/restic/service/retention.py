@@ -24,7 +24,7 @@ from .pruning import prune
 from .repository import RETENTION_LOCK_WAIT, Listing, Snapshot, list_snapshots, restic
 from .room import refusal_reason
 from .settings import Repository, read_settings
-from .streams import FULL
+from .streams import FULL, record_adopted, repositories_of
 
 # Every backup of files is kept for this long, and then one a day for the rest of the retention.
 KEEP_ALL_S = 2 * DAY_S
@@ -49,6 +49,8 @@ def expire(repository: Repository) -> None:
     keep_s = now - retention_start(clean_times, now, read_settings().retention_days * DAY_S)
     arrived_at = arrival_times(repositories)
     expired_ids = find_expired(all_snapshots, arrived_at, now, keep_s, holds_databases=repository.holds_databases)
+    if not repository.holds_databases and not name:
+        expired_ids += give_up_adopted(repository.label, all_snapshots, now - keep_s)
     # Remove no snapshot while a repository is damaged, because an old backup may be the only intact one.
     if not any(read_checks().get(each.name, RestoreTest()).failure_reason for each in repositories):
         for listing in listings:
@@ -59,6 +61,26 @@ def expire(repository: Repository) -> None:
     elif is_due(now, prune_times.get(repository.name, 0), DAY_S):
         prune(repository)
         update_progress(pruned_at=prune_times | {repository.name: now})
+
+
+def give_up_adopted(label: str, file_snapshots: Iterable[Snapshot], cutoff: float) -> list[str]:
+    """Return the ids of the streams among the files, once the database's own repository reaches back to ``cutoff``.
+
+    From then on they no longer count as adopted; see `streams.py`. Raises HostError.
+    """
+    stream_ids = [snapshot.id for snapshot in file_snapshots if snapshot.database]
+    for repository in repositories_of(layer="", folder="") if stream_ids else ():
+        if repository.label == label:
+            arrived_at = arrival_times([repository])
+            own_streams = (
+                stream
+                for stream in list_snapshots(repository)
+                if has_plausible_times(stream, arrived_at.get(stream.id, stream.ended_at))
+            )
+            if find_base_backup_times(own_streams, cutoff):
+                record_adopted(label, [])
+                return stream_ids
+    return []
 
 
 def forget(listing: Listing, expired_ids: Sequence[str]) -> None:
