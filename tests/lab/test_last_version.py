@@ -1,6 +1,10 @@
 """A cluster that an earlier version built is taken over by this one, while customers shop."""
 
+import json
+import operator
+import re
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -9,7 +13,9 @@ import pytest
 
 from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
+from holdfast.host.waiting import holds_within
 from holdfast.model.parts import Unit
+from holdfast.model.programs import CURRENT_VERSION
 from tests.support.lab.checkout import LAYERS, POSTGRES, clients, losses, open_tills, stock
 from tests.support.lab.cluster import IGNORED, LabCluster, spec_of
 from tests.support.lab.customers import PATIENT_S, Customers
@@ -129,6 +135,51 @@ def test_the_old_defaults_are_replaced_under_orders(old_defaults: LabCluster, me
     assert "next patch run: Sun" in cluster.holdfast("status").stdout
     for host in cluster.hosts:
         assert cluster.inside(host, "grep", "-c", "volatile-lru", "/etc/valkey/holdfast.conf").strip() == "1"
+    cluster.holdfast("backup", "prove", "-y", timeout_s=900)
+
+
+def programs(cluster):
+    """Return the version of Holdfast's program that each host has switched to."""
+    return [cluster.inside(host, "readlink", CURRENT_VERSION) for host in cluster.hosts]
+
+
+def test_every_layer_survives_a_killed_update_and_a_reboot(old_with_everything, measured):
+    """The update stops where the hosts have the new program, but still the old launchers, units and settings.
+
+    The rebooted host must start every engine in that state, without help from this computer.
+    """
+    cluster, host = old_with_everything, "c"
+    before, old_programs = stock(cluster), programs(cluster)
+    units = json.loads(cluster.inside(host, "cat", "/var/lib/holdfast/ledger.json"))["units"]
+
+    def active_units():
+        states = cluster.inside(host, "systemctl", "is-active", *units, check=False).split()
+        return {unit for unit, state in zip(units, states, strict=False) if state == "active"}
+
+    active_before = active_units()
+    assert {"etcd.service", "patroni.service", "mariadb.service", "glusterd.service"} <= active_before
+    with (
+        clients(cluster, PATIENT_S) as record,
+        Customers(f"https://{cluster.vip}", cluster.authority, 2, 3, SHOP_DOMAIN, PATIENT_S) as shop,
+    ):
+        with cluster.running("apply", "-y") as process:
+            while any(map(operator.eq, programs(cluster), old_programs)):
+                assert process.poll() is None, process.stderr.read()
+        assert process.returncode == -signal.SIGKILL
+        cluster.power("off", host)
+        cluster.power("on", host)
+        assert holds_within(lambda: active_before <= active_units(), 300, 2), active_before - active_units()
+        # A unit may be active while the programs that it calls fail.
+        assert not re.findall(r".*(?:ModuleNotFound|Import)Error.*", cluster.inside(host, "journalctl", "--boot"))
+        record.wait_until_served()
+        cluster.holdfast("apply", "-y", timeout_s=1800)
+        cluster.ready()
+        record.wait_until_served()
+    measured("failed requests of the shop", shop.failures())
+    measured("its orders, none lost", shop.assert_nothing_lost())
+    measured("acknowledged by the tills", str(record))
+    assert losses(cluster, record, before, {}) == []
+    assert cluster.data("plan")["changes"] == []
     cluster.holdfast("backup", "prove", "-y", timeout_s=900)
 
 
