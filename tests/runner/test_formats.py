@@ -13,10 +13,9 @@ from holdfast.components.galera.dump_loading import DUMPS as GALERA_DUMPS
 from holdfast.components.postgres.dump_loading import DUMPS as POSTGRES_DUMPS
 from holdfast.design import formats
 from holdfast.design.design import make_design
-from holdfast.design.errors import SpecError
 from holdfast.design.load import load
 from holdfast.design.planning.prices import load_prices
-from holdfast.design.planning.reading import load_answers, read_answers
+from holdfast.design.planning.reading import format_answer, load_answers, read_answers
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import assign_to_folders, open_uploads
@@ -245,11 +244,28 @@ def test_the_first_answers_keep_their_meaning(old):
     assert (answers.downtime_s, "outage" in answers.texts, answers.unused_parts) == (1200, False, ())
 
 
-def test_every_value_of_the_first_answers_opens():
-    answers = read_answers("visits: 1\nsites: 1\nservers: 0\noutage: 90\ndata_gb: 1.125\ngrowth_gb: 0\npeak: 1", "a")
-    assert (answers.servers, answers.downtime_s, answers.data_gb, answers.data_growth_gb) == (0, 90, 1.125, 0)
-    with pytest.raises(SpecError, match="visits: no such question"):
-        read_answers("visits: 5\nsoftware: PHP", "a")
+@pytest.mark.parametrize(
+    ("text", "question", "meaning"),
+    [
+        ("visits: 1\noutage: 90", "downtime", "90 s a year"),
+        ("visits: 1\noutage: 90 s\nstaff: nobody", "outage", "90 s"),
+        ("outage: 90 s", "outage", "90 s"),
+        ("visits: 1\nservers: 0", "servers", "any"),
+        ("visits: 1\npeak: 1", "peak", "the same"),
+        ("visits: 40,000 a month", "traffic", "40,000 visits a month"),
+        ("orders: 200 a day", "traffic", "200 orders a day"),
+        ("data_gb: 0.5", "data", "0.5 GB"),
+        ("data_gb: 1 TB", "data", "1000 GB"),
+        ("growth_gb: 1 a month", "data_growth", "12 GB a year"),
+        ("growth_gb: 0", "data_growth", "0 GB a year"),
+        ("sites: 2", "second_place", "standby"),
+        ("business: shop\npeak: 3,000 orders", "peak", "3,000 orders a day"),
+        ("software: a Debian package", "software", "other"),
+        ("hosting: Google", "hosting", "hyperscaler"),
+    ],
+)
+def test_an_answer_from_before_1_0_keeps_its_meaning(text, question, meaning):
+    assert format_answer(read_answers(text, "answers.yaml"), question) == meaning
 
 
 @pytest.mark.parametrize("commit", WITH_LAYOUT)
@@ -320,3 +336,16 @@ def test_hosts_cannot_change_during_the_pause(old, monkeypatch, capsys):
     file.write_text(text.replace("database: {hosts: [a, b, c]", "database: {hosts: [a, b, c, d]"))
     code, _, stderr = desk.holdfast("apply", "-y")
     assert (code, "apply the previous file first" in " ".join(stderr.split())) == (Exit.ERROR, True)
+
+
+@pytest.mark.parametrize("commit", ["e73eb711"])
+def test_backups_are_not_left_behind_on_the_hosts_that_an_early_version_chose(old, monkeypatch, capsys):
+    desk, file = Desk(old, monkeypatch, capsys), old / "cluster.yaml"
+    desk.machines |= {name: Settled(name) for name in "de"}
+    old_servers(desk)
+    text = file.read_text().replace("10.77.0.13}", "10.77.0.13}, d: 10.77.0.14, e: 10.77.0.15")
+    file.write_text(text.replace("[a, b, c], vip", "[d, e], vip").replace("[a, b, c], source", "[d, e], source"))
+    code, _, stderr = desk.holdfast("plan")
+    assert (code, "write `to: [{hosts: [d, e]}]`" in " ".join(stderr.split())) == (Exit.ERROR, True)
+    file.write_text(file.read_text().replace("backup: {}", "backup: {to: [{hosts: [d, e]}]}"))
+    assert "ONE PAUSE" in desk.holdfast("plan")[1]

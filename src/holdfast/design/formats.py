@@ -20,6 +20,7 @@ from holdfast import __version__
 from holdfast.design.release_records import release_file
 from holdfast.model.errors import KnownError
 from holdfast.model.spec import Layer, Spec
+from holdfast.model.storage import BackupOptions, repositories
 
 # Raise a number when the previous release would misread the data, and add the migration to this module.
 STATE_FORMAT = SEALED_FORMAT = LEDGER_FORMAT = 2
@@ -51,17 +52,25 @@ _LAYOUT_KEYS_OF_1_0: Mapping[str, object] = {
 }
 _LAYOUT_KEYS_OF_1_1: Mapping[str, object] = {"survivor": "", "debian": 13}
 
-# The answers of version 0.1.0 were bare numbers, and its "outage" was the sum of a year. This has the current
-# question and unit for each. No question asks for "sites" any more, which had to be 1.
-_EARLY_ANSWERS = {
-    "visits": ("traffic", " visits a day"),
-    "data_gb": ("data", " GB"),
-    "growth_gb": ("data_growth", " GB a year"),
-    "sites": ("", ""),
-    "outage": ("downtime", " s"),
-    "peak": ("peak", " times"),
-    "page_ms": ("page_ms", " ms"),
-    **{key: (key, "") for key in ("business", "loss", "servers")},
+# Before version 1.0, the key of an answer could carry its unit. This has the current question and the unit for each.
+_ANSWER_UNITS = {
+    "visits": ("traffic", "visits"),
+    "orders": ("traffic", "orders"),
+    "requests": ("traffic", "requests"),
+    "data_gb": ("data", "GB"),
+    "growth_gb": ("data_growth", "GB"),
+    "sites": ("second_place", ""),
+}
+# The other questions of version 0.1.0. Its "outage" was the sum of a year.
+_FIRST_QUESTIONS = {"business", "peak", "outage", "loss", "servers", "page_ms"}
+# Answers that a version before 1.0 offered, in today's words.
+_FORMER_ANSWERS = {
+    ("second_place", "1"): "backups",
+    ("second_place", "2"): "standby",
+    ("software", "a debian package"): "other",
+    ("software", "another program"): "other",
+    ("software", "a vendor's package"): "other",
+    ("hosting", "google"): "Google Cloud",
 }
 
 
@@ -142,6 +151,19 @@ def migrate_layout(layout: dict[str, Any]) -> dict[str, Any]:
     return {**_LAYOUT_KEYS_OF_1_1, **layout}
 
 
+def find_forgotten_backup_hosts(spec: Spec) -> tuple[str, ...]:
+    """Return the hosts that a version before 0.2.0 chose for backups, if this version would choose others.
+
+    That version wrote no layout, which would keep the backups in place.
+    """
+    for layer in spec.of_kind("backup"):
+        if layer.hosts and not BackupOptions.of(layer).to and f"layers.{layer.name}" not in spec.implied:
+            former_hosts = spec.choose_pair(layer.hosts)
+            if set(former_hosts) != {repository.host for repository in repositories(spec, layer)}:
+                return former_hosts
+    return ()
+
+
 def with_release_records(spec: Spec, read_state: Callable[[str], Mapping[str, object]]) -> Spec:
     """Return the spec with the defaults of Holdfast 1.0 for each layer that was first deployed by 1.0 or earlier.
 
@@ -157,14 +179,21 @@ def with_release_records(spec: Spec, read_state: Callable[[str], Mapping[str, ob
 
 
 def migrate_answer(key: str, text: str, all_keys: Collection[str]) -> tuple[str, str]:
-    """Return the current question and text of an answer in a file that has ``all_keys``; "" if it was dropped."""
-    has_early_key = any(key in all_keys for key in ("visits", "data_gb", "growth_gb", "sites"))
-    if not has_early_key or not set(all_keys) <= _EARLY_ANSWERS.keys():
-        return key, text
+    """Return the current question and text of an answer in a file that has ``all_keys``."""
+    question, unit = _ANSWER_UNITS.get(key, (key, ""))
+    other_keys = set(all_keys) - _ANSWER_UNITS.keys()
+    if key == "outage" and len(other_keys) < len(all_keys) and other_keys <= _FIRST_QUESTIONS:
+        question, unit = "downtime", "s"
+    if unit and (amount := re.fullmatch(r"([\d.,]+k?)( (?:an?|per) .*)?", text)):
+        text = f"{amount[1]} {unit}{amount[2] or {'visits': ' a day', 'growth_gb': ' a year'}.get(key, '')}"
+    # Version 0.2.0 asked for the busiest day. It always saved "business", and later versions always save "trust".
+    if (
+        key == "peak"
+        and "business" in all_keys
+        and "trust" not in all_keys
+        and re.fullmatch(r"[\d.,]+ (orders|visits)", text)
+    ):
+        text += " a day"
     if (key, text) == ("servers", "0"):
-        return key, "any"
-    question, unit = _EARLY_ANSWERS[key]
-    if not re.fullmatch(r"\d+(\.\d+)?", text):
-        return question, text
-    # With more decimals, a number such as 1.125 cannot be mistaken for 1,125.
-    return question, text + ("0" if re.search(r"\.\d{3}$", text) else "") + unit
+        text = "any"
+    return question, _FORMER_ANSWERS.get((question, text.lower()), text)

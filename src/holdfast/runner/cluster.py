@@ -282,8 +282,8 @@ class Cluster:
         refuse_unsafe_applications(self.file, self.design)
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         transition = self._transition()
-        if plan.pauses and any(phase.regrouped_components or phase.transfers for phase in transition.phases):
-            raise RunError("servers of a version before 1.1 cannot join or leave: apply the previous file first")
+        if plan.pauses:
+            transition.refuse_moves_during_pause(self.design)
         moves = await transition.check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
         restarted_members = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)

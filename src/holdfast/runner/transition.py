@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.design.design import Design
-from holdfast.design.formats import migrate_layout
+from holdfast.design.formats import find_forgotten_backup_hosts, migrate_layout
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import (
@@ -147,6 +147,16 @@ class Transition:
     def record_layout(self, layout: Layout) -> None:
         """Record the transition's progress."""
         write_layout(self.folder, layout)
+
+    def refuse_moves_during_pause(self, design: Design) -> None:
+        """Raise RunError if data would change hosts in the apply that updates a version before 1.1."""
+        if any(phase.regrouped_components or phase.transfers for phase in self.phases):
+            raise RunError("servers of a version before 1.1 cannot join or leave: apply the previous file first")
+        if not read_layout(self.folder) and (hosts := ", ".join(find_forgotten_backup_hosts(design.spec))):
+            raise RunError(
+                f"the backups are on {hosts}, and this version would choose other hosts and leave them behind: "
+                f"write `to: [{{hosts: [{hosts}]}}]` in the backup layer. You can move them in a later apply"
+            )
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the steps. Raises RunError if they are unsafe now, UnreachableError if a leaving host is down."""

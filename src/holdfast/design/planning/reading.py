@@ -318,8 +318,7 @@ def read_answers(text: str, file: str) -> Answers:
     for key, entry in sorted(root.value.items(), key=lambda item: item[0] == "database"):
         try:
             question, answer = migrate_answer(key, _as_written(entry.node), root.value)
-            if question:
-                texts[question] = validate_answer(question, answer)
+            texts[question] = validate_answer(question, answer)
             if key == "database" and not errors:
                 interpret_answers(texts)
         except FieldError as error:
