@@ -15,7 +15,7 @@ from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.host.waiting import holds_within
 from holdfast.model.parts import Unit
-from holdfast.model.programs import CURRENT_VERSION
+from holdfast.model.programs import CURRENT_VERSION, NODE
 from tests.support.lab.checkout import LAYERS, POSTGRES, clients, losses, open_tills, stock
 from tests.support.lab.cluster import IGNORED, LabCluster, spec_of
 from tests.support.lab.customers import PATIENT_S, Customers
@@ -171,6 +171,8 @@ def test_every_layer_survives_a_killed_update_and_a_reboot(old_with_everything, 
         assert holds_within(lambda: active_before <= active_units(), 300, 2), active_before - active_units()
         # A unit may be active while the programs that it calls fail.
         assert not re.findall(r".*(?:ModuleNotFound|Import)Error.*", cluster.inside(host, "journalctl", "--boot"))
+        # The list of probes is still the old one, with the old names of modules.
+        assert json.loads(cluster.inside(host, NODE, "host", "health"))["base"]["state"] != "unknown"
         record.wait_until_served()
         cluster.holdfast("apply", "-y", timeout_s=1800)
         cluster.ready()
