@@ -3,6 +3,7 @@
 import base64
 import io
 import json
+import os
 import shutil
 import tarfile
 from itertools import groupby
@@ -14,7 +15,7 @@ import pytest
 from holdfast.design.load import source_digest
 from holdfast.design.project_folder import ProjectFolder
 from holdfast.runner import releases
-from holdfast.runner.onhost import build, pieces, unpack
+from holdfast.runner.onhost import build, manifests, pieces, unpack
 from holdfast.runner.onhost.archives import extract_safely
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES
 from holdfast.runner.releases import Releases, pack_to_bytes, pieces_of, split_tree
@@ -168,3 +169,32 @@ def test_of_what_was_built_only_what_changed_travels(
         path.touch()
     (site / "d3/3.php").write_text("new")
     assert built() == 1
+
+
+def test_a_release_gets_one_time_and_its_damage_is_not_hidden(site, monkeypatch):
+    release, _ = released(site, monkeypatch)
+    manifests.set_file_times(release, 1_000_000)
+    assert {path.lstat().st_mtime for path in release.rglob("*") if not path.is_dir()} == {1_000_000}
+    assert manifests.find_damaged_files(release) == []
+    (release / "run").write_text("damaged")
+    manifests.set_file_times(release, 2_000_000)
+    assert manifests.find_damaged_files(release) == ["run"]
+
+
+def test_the_time_of_a_release_advances_only_when_it_goes_live(tmp_path):
+    store = Releases(tmp_path / "store")
+    old, new = "a" * 64, "b" * 64
+
+    def has_advanced(*history):
+        os.utime(store.archive_path(history[-1]), (1, 1))
+        store.set_history("app", history)
+        return store.archive_path(history[-1]).stat().st_mtime > 1
+
+    for digest in (old, new):
+        store.store(digest, tuple)
+    assert [has_advanced(old), has_advanced(old), has_advanced(old, new), has_advanced(old)] == [
+        True,
+        False,
+        True,
+        True,
+    ]

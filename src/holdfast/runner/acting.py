@@ -11,12 +11,13 @@ from types import MappingProxyType
 from holdfast import __version__
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
-from holdfast.model.parts import Archive, Part, Program, key_of
+from holdfast.model.parts import Archive, Link, Part, Program, key_of
 from holdfast.runner import agent, gate, send_archive
 from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
+from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.requests import ACT, LOOK, ActRequest, LookRequest
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
@@ -38,7 +39,7 @@ async def act_on_hosts(
         member_requests = [
             {
                 "name": member.name,
-                "parts": [serialize_for_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
+                "parts": [_serialize(ctx, member, part) for part in parts if not isinstance(part, Archive)],
                 "restart": units_to_restart.get(member, []),
             }
             for member, parts in members
@@ -48,6 +49,20 @@ async def act_on_hosts(
 
     by_host = group_by_key((member.host, (member, parts)) for member, parts in parts_by_member.items() if parts)
     await run_concurrently({host: act_on_host(host, members) for host, members in by_host.items()})
+
+
+def _serialize(ctx: RunContext, member: Member, part: Part) -> Data:
+    """Serialize a part. The link to a release also gets the times at which its archives were selected.
+
+    Web servers make ETag and Last-Modified of a file's time, so it must be the same on all hosts.
+    """
+    data = serialize_for_act(part, ctx.values)
+    if isinstance(part, Link):
+        archives = {each.path: each for each in ctx.design.parts[member] if isinstance(each, Archive)}
+        if release := archives.get(part.target):
+            digests = {path: archives[path].digest for path in (release.path, release.beside) if path}
+            data["times"] = {path: int(ctx.archive_path(digest).stat().st_mtime) for path, digest in digests.items()}
+    return data
 
 
 async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:

@@ -182,6 +182,10 @@ class Releases:
         record: dict[str, Any] = {"digest": history[-1], "line": list(history)}
         if not self.history(layer):
             record[TRIED_KEY] = True
+        # An archive's time becomes that of its files on all servers. It must advance in a rollback too.
+        former_digests = split_release_name(_read_record(file).get("digest", ""))
+        for digest in {*split_release_name(history[-1])} & self.stored_digests() - {*former_digests}:
+            os.utime(self._path(digest))
         # A new record gets these marks, and an existing one keeps those that it has.
         for key in (AFTER_1_0_KEY, AFTER_1_1_KEY):
             if not file.exists() or key in _read_record(file):

@@ -68,6 +68,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "discard": files.discard,
     "temporary_folder": lambda place: entered(files.temporary_folder(place)),
     "chown_tree": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
+    "touch_tree": lambda place: archives.touch_tree(place, 1),
     "open_lock_file": lambda place: entered(files.open_lock_file(place)),
     "receive_stdin": lambda place: entered(archives.receive_stdin(place, 0)),
     "extract_safely": extracted,

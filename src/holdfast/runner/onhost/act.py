@@ -15,7 +15,7 @@ from holdfast.host.activity import Stall
 from holdfast.host.commands import Limit
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
-from holdfast.runner.onhost import program
+from holdfast.runner.onhost import manifests, program
 from holdfast.runner.onhost.certificates import fill_server_values, has_certificate, install_certificate
 from holdfast.runner.onhost.look import differs_only_in_comments, inspect_unit, inspect_user
 from holdfast.runner.onhost.packages import install
@@ -113,6 +113,8 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
         write_ledger(original_ledger)
         raise
     for part in parts_by_kind["link"]:
+        for folder, time_s in part.get("times", {}).items():
+            manifests.set_file_times(Path(folder), time_s)
         make_link(ledger, member, part)
     apply_units(ledger, member, parts_by_kind["unit"], [part["path"] for part in regular_files])
     write_ledger(ledger)

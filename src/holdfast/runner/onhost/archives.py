@@ -108,6 +108,15 @@ def _escapes_folder(path: str) -> bool:
     return os.path.normpath(path).startswith(("..", "/"))
 
 
+def touch_tree(folder: Path, time_s: int) -> None:
+    """Set the time of modification of a directory, and of all files below it."""
+    with open_path(folder) as top_fd:
+        for _, _, file_names, parent_fd in os.fwalk(".", dir_fd=top_fd):
+            for name in file_names:
+                os.utime(name, (time_s, time_s), dir_fd=parent_fd, follow_symlinks=False)
+        os.utime(f"/proc/self/fd/{top_fd}", (time_s, time_s))
+
+
 def chown_tree(folder: Path, owner: int) -> None:
     """Change the owner and group of a directory tree. Raises HostError for a file with several hard links."""
     with open_path(folder) as top_fd:

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.runner.onhost.archives import touch_tree
 from holdfast.runner.onhost.pieces import BUNDLES
 from holdfast.runner.onhost.protocol import Data
 
@@ -66,6 +67,13 @@ def find_damaged_files(folder: Path) -> list[str] | None:
 def mark_intact(folder: Path) -> None:
     """Record a directory as intact right after its manifest was made, so that the next check need not read it."""
     _cache_result(folder, _hash_metadata(folder, _read_json(_metadata_path(folder, "json")) or {}), [])
+
+
+def set_file_times(folder: Path, time_s: int) -> None:
+    """Give all files of an intact directory one time of modification."""
+    if folder.stat().st_mtime != time_s and find_damaged_files(folder) == []:
+        touch_tree(folder, time_s)
+        mark_intact(folder)
 
 
 def _cache_result(folder: Path, signature: str, names: list[str]) -> None:
