@@ -121,6 +121,7 @@ nav:
       - reference/cluster-yaml.md
       - reference/cli.md
       - reference/check.md
+      - reference/http.md
       - reference/answers.md
       - reference/databases.md
       - reference/faults.md

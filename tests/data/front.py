@@ -82,6 +82,7 @@ def balancer(folder: Path) -> Path:
         (
             r"(?s)^.*\ndefaults web\n",
             f"global\n    lua-load {folder}/servers.lua\n    lua-load /etc/haproxy/modes.lua\n"
+            "    lua-load /etc/haproxy/headers.lua\n"
             f"    stats socket {folder}/admin\ndefaults web\n",
         ),
         (r"bind \S+:7902", f"bind {everywhere}"),
@@ -113,13 +114,11 @@ def settings(folder: Path) -> Path:
         (r"include \S+/ipv6-\S+;", ""),
         (r"127\.0\.0\.1:7903", f"127.0.0.1:{NOWHERE}"),
         (r"127\.0\.0\.1:7910", f"127.0.0.1:{ELSEWHERE}"),
-        (r" +server \S+ backup max_fails=0;\n", ""),
         (r"/run/haproxy", str(folder)),
         (r"pid /run/nginx\.pid", f"pid {folder}/pid"),
         (r"/var/cache/nginx", f"{folder}/cache"),
         (r"/var/log/nginx/access\.log", f"{folder}/access.log"),
         (r"error_log \S+", f"error_log {folder}/error.log"),
-        (r"/run/holdfast-edge/changing", f"{folder}/changing"),
     )
     (folder / "nginx.conf").write_text(text)
     return folder / "nginx.conf"
@@ -150,6 +149,7 @@ def poisoned() -> list[str]:
             ("GET {} HTTP/1.1", "Host: shop.example", "Host: evil.test"),
             ("GET {} HTTP/1.1", "Host: shop.example", "X-Forwarded-Host: evil.test", "X-Forwarded-Port: 666"),
             ("GET {} HTTP/1.1", "Host: shop.example", "X-Original-URL: /evil", "X-Any: evil", "Forwarded: host=evil"),
+            ("GET {} HTTP/1.1", "Host: shop.example", "X_Forwarded_Host: evil.test", "X-Request-ID: a"),
             ("GET {} HTTP/1.1", "Host: shop.example", "Origin: https://evil.test"),
             ("GET {} HTTP/1.1", "Host: shop.example", "Content-Length: 4"),
         )
@@ -167,9 +167,10 @@ def release(all_servers: list[Server], folder: Path) -> dict[str, object]:
     """Change the servers one by one; return what visitors get meanwhile and afterwards."""
     before = [get("/file.old.css"), get("/short.old.js", SCRIPT), get("/short.old.png", "Sec-Fetch-Dest: image")]
     all_servers[0].release = "new"
-    files = Counter(get(f"/file.{each}.js?x{number}") for each in ("old", "new") for number in range(9))
     ordinary = {get("/page.new") for _ in range(30)}
-    (folder / "changing").touch()
+    (folder / "releases").mkdir()
+    (folder / "releases/a").write_text("new")
+    files = Counter(get(f"/file.{each}.js?x{number}") for each in ("old", "new") for number in range(9))
     pages = {get("/page.new", f"Sec-Fetch-Dest: {each}") for each in ("document", "empty") for _ in range(15)}
     posts = {ask("POST /page.new HTTP/1.1", "Host: a", "Content-Length: 0").split()[1] for _ in range(30)}
     # The third one is just being changed. What nobody has is still no error.
@@ -215,7 +216,7 @@ def main() -> None:
     try:
         for _ in range(100):
             time.sleep(0.05)
-            if not socket.socket().connect_ex(("127.0.0.1", DOOR)):
+            if not any(socket.socket().connect_ex(("127.0.0.1", port)) for port in (DOOR, BALANCER)):
                 break
         found = {"poisoned": poisoned(), **release(all_servers, folder), "uploads": uploads()}
         get("/reset?token=secret")

@@ -73,7 +73,16 @@ STAND_INS = {
 # These write no state, and neither do the commands that the help lists under "Look".
 READERS = {
     *("init", "check", "show design", "show config", "show schema", "show version", "mail retry", "mail drop"),
-    *("app run", "app maintenance", "staging update", "staging run", "host exec", "drill list", "drill load"),
+    *(
+        "app run",
+        "app maintenance",
+        "app purge",
+        "staging update",
+        "staging run",
+        "host exec",
+        "drill list",
+        "drill load",
+    ),
     *("lab copy", "lab status", "lab shell", "lab outside", "lab heal", "lab power off", "lab power on", "lab soak"),
 }
 REFUSAL = "has been running|another command has changed|run holdfast apply"

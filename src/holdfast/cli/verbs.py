@@ -193,6 +193,11 @@ VERBS = {
         "Turn the maintenance page on or off.",
         ('holdfast app maintenance on --message "Back at 14:00"', "holdfast app maintenance off --app blog"),
     ),
+    "app purge": Verb(
+        CHANGE,
+        "Withdraw files and pages from the edge's caches.",
+        ("holdfast app purge /static/debug.js", "holdfast app purge --app blog"),
+    ),
     "app tunnel": Verb(
         LOOK,
         "Connect a local program to an application's database or cache.",

@@ -228,7 +228,8 @@ class Context:
 class Drain:
     """The commands that take a server out of service and return it to service.
 
-    ``settle_s`` is the time that clients get to finish their requests after ``drain_argv``.
+    ``settle_s`` is the time that clients get to finish their requests after ``drain_argv``. A client that has nothing
+    to do before a change leaves ``drain_argv`` empty.
     """
 
     drain_argv: tuple[str, ...]

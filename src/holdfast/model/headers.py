@@ -7,3 +7,10 @@ HEADER_SPELLINGS = (
     *("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X-Request-ID"),
     *("Cache-Control", "Content-Disposition", "Location", "Set-Cookie", "WWW-Authenticate"),
 )
+# The edge sets these headers itself. Frameworks trust them, so a client must not be able to send them.
+REPLACED_HEADERS = ("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X-Request-ID")
+# The edge removes these for the same reason. CGI programs would mistake Proxy for the variable HTTP_PROXY.
+REMOVED_HEADERS = (
+    *("Forwarded", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Scheme", "X-Forwarded-Server"),
+    *("X-Forwarded-Ssl", "X-Forwarded-Uri", "X-Original-Url", "X-Rewrite-Url", "Proxy"),
+)

@@ -110,6 +110,7 @@ class HttpTerms(Terms):
     - ``awaits_import``: whether its data has yet to be imported. Until then, no visitor may reach it.
     - ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
     - ``is_single``: whether only one of its hosts listens at a time. The others refuse connections.
+    - ``is_cgi``: whether it gets headers as CGI variables, whose names do not tell ``_`` from ``-``.
     """
 
     kind: ClassVar[str] = "http"
@@ -120,6 +121,7 @@ class HttpTerms(Terms):
     awaits_import: bool = False
     page_cache_s: int = 0
     is_single: bool = False
+    is_cgi: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,14 +141,16 @@ class BalancerTerms(Terms):
     """The load balancer on every edge host, which picks an application server for each request. Its port speaks TLS.
 
     - ``sockets``: the path prefix of the Unix sockets to which the edge on the same host connects.
-    - ``rollout_flag_file``: the path of a file that exists while application servers are being changed one by one.
     - ``modes_dir``: the folder with a file for each application whose mode is not OPEN; see `model/modes.py`.
     """
 
     kind: ClassVar[str] = "balancer"
     sockets: str
-    rollout_flag_file: str
     modes_dir: str
+
+
+# On every edge host. ``purge APPLICATION [PATH…]`` withdraws cached responses, and prints how many.
+EDGE_CACHE_PROGRAM = "/usr/local/lib/holdfast/edge-cache"
 
 
 @dataclass(frozen=True, slots=True)

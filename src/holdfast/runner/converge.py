@@ -20,7 +20,7 @@ from holdfast.runner import gate
 from holdfast.runner.acting import act, act_on_hosts, install_program, run_concurrently
 from holdfast.runner.applications import apply_separately, find_separate_components, select_followers
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import drained
+from holdfast.runner.drain import drained, undrain_members
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, inspect_hosts
 from holdfast.runner.gate import (
@@ -335,6 +335,8 @@ async def _change_together(
     other_parts = {member: [part for part in parts[member] if not _is_step_after_files(part)] for member in members}
     await act_on_hosts(ctx, other_parts, find_units_to_restart(changes))
     await act_on_hosts(ctx, steps)
+    # These were down, so they needed no drain. But their clients must learn that they have changed.
+    await undrain_members(ctx, (member for member in members if _interrupts(changes[member])))
 
 
 def _is_step_after_files(part: Part) -> bool:

@@ -29,7 +29,7 @@ def find_drains(ctx: RunContext, member: Member) -> dict[Member, Drain]:
 
 async def drain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients stop using a member. Raises RunError."""
-    if drains := find_drains(ctx, member):
+    if drains := {client: drain for client, drain in find_drains(ctx, member).items() if drain.drain_argv}:
         ctx.report(f"draining {member.name}")
         await asyncio.gather(
             *(ctx.fleet.run(client.host, drain.drain_argv, COMMAND_TIMEOUT_S) for client, drain in drains.items())

@@ -3,6 +3,7 @@
 import html
 from pathlib import Path
 
+from holdfast.design.design import Design
 from holdfast.host import records
 from holdfast.model.errors import UsageError
 from holdfast.model.modes import MAINTENANCE_PROGRAM, MAX_PAGE_BYTES, MaintenanceReport
@@ -47,19 +48,23 @@ def _validate_page(page: str, source: str) -> str:
     return page
 
 
+def component_behind_edge(design: Design, layer: str) -> str:
+    """Return the name by which the edge knows an application. Raises UsageError if it serves no visitors."""
+    component = design.member_name_for(layer)
+    offers = design.declarations[design.members_of(component)[0]].offers
+    if not design.spec.of_kind("edge") or not any(isinstance(offer.terms, HttpTerms) for offer in offers):
+        raise UsageError(f"{layer} is not behind an edge, so it has neither a maintenance page nor cached files")
+    return component
+
+
 async def set_maintenance_page(cluster: Cluster, layer: str, page: str) -> MaintenanceReport:
     """Show the HTML ``page`` to an application's visitors. An empty ``page`` turns the maintenance page off.
 
     The command runs on one edge host, which passes the change on to the others. The cluster is not locked, so this
     works during a restore or a failing release. Raises UsageError, RunError, WireError.
     """
-    design, spec = cluster.design, cluster.design.spec
-    component = design.member_name_for(layer)
-    offers = design.declarations[design.members_of(component)[0]].offers
-    if not spec.of_kind("edge") or not any(isinstance(offer.terms, HttpTerms) for offer in offers):
-        raise UsageError(f"{layer} is not behind an edge, so it has no maintenance page")
-    argv = (MAINTENANCE_PROGRAM, "on" if page else "off", component)
-    async with connect_to_first(cluster, spec.hosts_of("edge")) as (host, wire):
+    argv = (MAINTENANCE_PROGRAM, "on" if page else "off", component_behind_edge(cluster.design, layer))
+    async with connect_to_first(cluster, cluster.design.spec.hosts_of("edge")) as (host, wire):
         result = await wire.run(argv, stdin=page.encode(), timeout_s=SWITCH_TIMEOUT_S)
     if result.exit_code == COMMAND_NOT_FOUND:
         raise RunError(f"{host} cannot show a maintenance page yet; run holdfast apply")

@@ -74,7 +74,7 @@ def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:
         for each in made.bindings
         if (drain := made.components[each.client.component].drain) and drain(made.contexts[each.client], each.server)
     }
-    assert drained == {("haproxy@a", "app"), ("haproxy@b", "app")}
+    assert drained == {(f"{client}@{host}", "app") for client in ("haproxy", "nginx") for host in "ab"}
 
 
 def test_only_members_beside_a_mount_lose_its_folder() -> None:

@@ -106,7 +106,7 @@ def local_settings(folder: Path, port: int, application_port: int) -> str:
         f"{name}_temp_path {folder}/{name};" for name in ("client_body", "proxy", "fastcgi", "scgi", "uwsgi")
     )
     for pattern, replacement in (
-        (r"(?m)^ *(user|include|ssl_certificate\w*|proxy_ssl_\w+|listen 443|server \S+ backup)\b.*", ""),
+        (r"(?m)^ *(user|include|ssl_certificate\w*|proxy_ssl_\w+|listen 443)\b.*", ""),
         (r"worker_processes auto", "worker_processes 1"),
         (r"worker_connections \d+", "worker_connections 256"),
         (r"listen 80\b", f"listen 127.0.0.1:{port}"),

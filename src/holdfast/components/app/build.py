@@ -117,6 +117,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         awaits_import,
         options.page_cache_s,
         options.single,
+        is_cgi=bool(options.php),
     )
     service_terms = ServiceTerms(options.health, options.single)
     # The port is unauthenticated: the application trusts the edge's X-Forwarded-* headers, whoever sends them.

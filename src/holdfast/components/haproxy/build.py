@@ -11,7 +11,7 @@ from itertools import combinations
 from holdfast.components.haproxy import modes, relays, services, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
-from holdfast.model.headers import HEADER_SPELLINGS
+from holdfast.model.headers import HEADER_SPELLINGS, REMOVED_HEADERS, REPLACED_HEADERS
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
 from holdfast.model.ports import CACHE_ROUTE_SLOTS
@@ -38,6 +38,7 @@ TLS_DIR = "/etc/haproxy/tls"
 SESSIONS_PROGRAM = "/etc/haproxy/sessions.lua"
 SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
 MODES_PROGRAM = "/etc/haproxy/modes.lua"
+HEADERS_PROGRAM = "/etc/haproxy/headers.lua"
 SERVICES_PROGRAM = "/etc/haproxy/services.lua"
 STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
 # The connect timeout can be short: within a site, connecting takes 1 ms, and a dead host does not answer at all.
@@ -204,7 +205,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(SESSIONS_PROGRAM, _render_sessions_lua(context), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_lua_file(context),) if context.spec.of_kind("edge") else ()),
         *((_services_lua_file(),) if services.used_services(context.spec, context.host.name) else ()),
-        *((*modes.mode_parts(context), _modes_lua_file()) if is_edge else ()),
+        *((*modes.mode_parts(context), _modes_lua_file(), _headers_lua_file()) if is_edge else ()),
         *(_drain_parts() if can_drain(context) else ()),
         File(CONFIG, _render_configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(UNIT, drop_in),
@@ -226,7 +227,7 @@ def _relay_parts(context: Context) -> Iterator[Part]:
 def _drain_parts() -> tuple[Part, ...]:
     """Return the programs that drain application servers."""
     leave_script = render(__package__, "leave.sh.j2", sockets=web.SOCKETS)
-    drain_script = render(__package__, "drain.sh.j2", drained=web.DRAINED_DIR, changing=web.CHANGING_FLAG)
+    drain_script = render(__package__, "drain.sh.j2", drained=web.DRAINED_DIR, releases=web.RELEASES_DIR)
     return (
         # The scripts use ss to wait until connections have ended.
         Package("iproute2"),
@@ -284,13 +285,25 @@ def _render(context: Context, template: str, **values: object) -> str:
 
 def _servers_lua_file(context: Context) -> File:
     edges = [context.spec.host(name).address for name in context.spec.hosts_of("edge")]
-    text = _render(context, "servers.lua.j2", drained_dir=web.CHROOT_DRAINED_DIR, edges=edges)
+    text = _render(
+        context,
+        "servers.lua.j2",
+        drained_dir=web.CHROOT_DRAINED_DIR,
+        releases_dir=web.CHROOT_RELEASES_DIR,
+        edges=edges,
+    )
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 
 def _modes_lua_file() -> File:
     text = render(__package__, "modes.lua.j2", modes_dir=modes.CHROOT_MODES_DIR, hold_s=modes.HOLD_S)
     return File(MODES_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
+
+
+def _headers_lua_file() -> File:
+    reserved_headers = (*REPLACED_HEADERS, *REMOVED_HEADERS, "Content-Length", "Transfer-Encoding")
+    text = render(__package__, "headers.lua.j2", reserved_headers=reserved_headers)
+    return File(HEADERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 
 def _services_lua_file() -> File:
@@ -305,6 +318,7 @@ def _render_configuration(context: Context) -> str:
         sessions_program=SESSIONS_PROGRAM,
         servers_program=SERVERS_PROGRAM,
         modes_program=MODES_PROGRAM,
+        headers_program=HEADERS_PROGRAM,
         services_program=SERVICES_PROGRAM,
         services=list(services.routes(context)),
         connect_ms=CONNECT_TIMEOUT_MS,

@@ -25,8 +25,8 @@ RUN_DIR = "/run/holdfast-edge"
 CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 # Marker files: a server gets no new requests while a file with its name exists here.
 DRAINED_DIR = f"{RUN_DIR}/drained"
-# This file exists during a rolling update. It tells the edge proxy that two releases may be in use.
-CHANGING_FLAG = f"{RUN_DIR}/changing"
+# During a release, each server that has been changed has a file here with the name of its release.
+RELEASES_DIR, CHROOT_RELEASES_DIR = f"{RUN_DIR}/releases", "/edge/releases"
 # Sends the command in $0 to the balancer. A failure is ignored, because a stopped balancer needs no draining.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 
@@ -40,6 +40,7 @@ class Application:
     - ``local_server``: its server on this host, or None.
     - ``tls_port``: the port that leads to each of its servers through TLS; 0 if requests are not encrypted.
     - ``is_single``: whether only one of its servers runs at a time.
+    - ``is_cgi``: see `HttpTerms`.
     """
 
     name: str
@@ -49,6 +50,7 @@ class Application:
     local_server: Binding[HttpTerms] | None
     tls_port: int
     is_single: bool
+    is_cgi: bool
 
 
 def place(spec: Spec) -> tuple[str, ...]:
@@ -74,7 +76,7 @@ def declare(spec: Spec, host: Host) -> Declaration:
         local_servers = Need("http", scope="here", starts_first=False, optional=True)
         return Declaration(needs=(local_servers, Need("tls-proxy", scope="here", optional=True)), peers=peers)
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.
-    offer = Offer(BalancerTerms(SOCKETS, CHANGING_FLAG, modes.MODES_DIR), WEB_PORT, unauthenticated=True)
+    offer = Offer(BalancerTerms(SOCKETS, modes.MODES_DIR), WEB_PORT, unauthenticated=True)
     needs = (Need("http", starts_first=False), Need("tls-proxy", optional=True))
     maintenance_peer = Peer(modes.PORT, "maintenance switches", between_sites=True)
     return Declaration((offer,), needs, (*peers, maintenance_peer), identities=(modes.TLS_IDENTITY,))
@@ -103,7 +105,7 @@ def _application(context: Context, app: str, servers: dict[str, Binding[HttpTerm
     local_server = next((server for server in servers.values() if server.host == context.host), None)
     terms = (local_server or next(iter(servers.values()))).offer.terms
     health, health_host = escape_marks(terms.health), escape_marks(terms.health_host)
-    return Application(app, health, health_host, servers, local_server, tls_port, terms.is_single)
+    return Application(app, health, health_host, servers, local_server, tls_port, terms.is_single, terms.is_cgi)
 
 
 def _tls_ports(context: Context) -> dict[str, int]:
@@ -120,7 +122,9 @@ def drain(context: Context, server: Member) -> Drain | None:
         if binding.server == server and is_edge(context.spec, context.host):
             port = _tls_ports(context).get(server.component, binding.offer.port)
             address = f"{binding.host.address}:{port}"
-            return Drain((DRAIN_PROGRAM, "out", name, address), (DRAIN_PROGRAM, "back", name), settle_s=0)
+            source = context.spec.sources.get(binding.offer.layer)
+            undrain_argv = (DRAIN_PROGRAM, "back", name, *((source.digest,) if source else ()))
+            return Drain((DRAIN_PROGRAM, "out", name, address), undrain_argv, settle_s=0)
     return None
 
 

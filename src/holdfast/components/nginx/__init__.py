@@ -1,6 +1,6 @@
 """The edge: terminates TLS and HTTP/2, and proxies requests to the application servers."""
 
-from holdfast.components.nginx.build import build, declare, drain_host
+from holdfast.components.nginx.build import build, declare, drain, drain_host
 from holdfast.components.nginx.faults import faults
 from holdfast.components.nginx.inspection import inspections, traffic
 from holdfast.components.nginx.own_certificate import check_user_files, user_files
@@ -19,6 +19,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    drain=drain,
     drain_host=drain_host,
     rules=Rules(
         dropped_in_lab=("acme", "acme_server", "acme_dns", "announce", "certificate", "key", "interface"),

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 
 from holdfast.components.nginx import listeners
@@ -11,7 +11,9 @@ from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, certificate_names
 from holdfast.model.component import FIREWALL_TABLES, Binding, Context, Declaration, Drain, Need, Offer
 from holdfast.model.domains import is_wildcard
+from holdfast.model.headers import REMOVED_HEADERS
 from holdfast.model.logs import SENSITIVE_PATH
+from holdfast.model.member import Member
 from holdfast.model.parts import (
     Certificate,
     Directory,
@@ -26,10 +28,12 @@ from holdfast.model.parts import (
     systemd_drop_in,
     value_mark,
 )
+from holdfast.model.programs import launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.staging import VISITOR_USER, StagingTerms
-from holdfast.model.templates import render
+from holdfast.model.templates import MANAGED_HEADER, render
 from holdfast.model.terms import (
+    EDGE_CACHE_PROGRAM,
     BalancerTerms,
     EdgeTerms,
     HttpTerms,
@@ -81,6 +85,9 @@ WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
 # The kinds of static assets, as nginx.conf names them. The request header Sec-Fetch-Dest decides between "code"
 # (scripts, styles and fonts) and "picture". "unsaid" is code that is recognised only by its file extension.
 ASSET_KINDS = ("code", "picture", "unsaid")
+ASSET_CACHE, PAGE_CACHE = "/var/cache/nginx", "/var/cache/nginx-pages"
+# How long the scripts and styles of an earlier release are kept for open tabs.
+KEPT_DAYS = 7
 # These two values limit the number of concurrent uploads; see `max_concurrent_uploads`.
 ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
 # nginx buffers request bodies in a tenth of the host's memory. A body of this size fits there on a host with
@@ -138,6 +145,16 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     return with_relay(declaration) if spec.sites else declaration
 
 
+def drain(context: Context, server: Member) -> Drain | None:
+    """Return a drain that ends the cached copies of an application's responses when one of its servers has changed.
+
+    The last server's change thus ends those that the old release served while the others were changed.
+    """
+    if all(binding.server != server for binding in context.bindings_of(HttpTerms)):
+        return None
+    return Drain((), (EDGE_CACHE_PROGRAM, "expire", server.component), settle_s=0)
+
+
 def drain_host(_context: Context) -> Drain:
     """Return a drain that turns keep-alive off: open connections would break when the floating address moves."""
     return Drain(("install", "-D", "--mode=644", "/dev/null", CLOSING_FLAG), ("rm", "-f", CLOSING_FLAG), settle_s=2.0)
@@ -154,6 +171,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("procps"),
         *_build_upload_limit(),
         *_build_log_rotation(),
+        *_build_cache_upkeep(),
         *_build_certificate(context),
         *_build_relay_identity(context),
         _file_with_reload(CLUSTER_CA, value_mark("pki/ca.crt")),
@@ -205,6 +223,21 @@ def _build_upload_limit() -> tuple[Part, ...]:
     )
 
 
+def _build_cache_upkeep() -> tuple[Part, ...]:
+    """Return the program that ends cached copies, and a rule that empties the caches at boot.
+
+    A host that was down may have missed a release or a purge.
+    """
+    boot_rules = "".join(f"R! {folder}/*\n" for folder in (ASSET_CACHE, PAGE_CACHE))
+    launcher = launcher_file(EDGE_CACHE_PROGRAM, "nginx cache", USER, ASSET_CACHE, PAGE_CACHE, str(KEPT_DAYS))
+    return (
+        Package("python3"),
+        # Early, because an application may be changed before the edge.
+        replace(launcher, early=True),
+        File("/etc/tmpfiles.d/holdfast-edge.conf", MANAGED_HEADER + boot_rules),
+    )
+
+
 def _build_log_rotation() -> tuple[Part, ...]:
     """Return the parts that cap the access log. Otherwise visitors could fill the disk, which the database shares."""
     service = _render("logrotate.service.j2", log=ACCESS_LOG.path, settings=LOG_SETTINGS)
@@ -238,12 +271,15 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "stream_idle_s": STREAM_IDLE_S,
         "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
         "sockets": local_balancer.offer.terms.sockets,
-        "changing_flag": local_balancer.offer.terms.rollout_flag_file,
+        "removed_headers": REMOVED_HEADERS,
         "modes_dir": local_balancer.offer.terms.modes_dir,
         "page_caches": page_lifetimes_s,
         # Only nginx may connect to this port, on any loopback address.
         "page_fetcher": f"127.0.0.2:{OTHER_BALANCERS_PORT}",
         "asset_kinds": ASSET_KINDS,
+        "asset_cache": ASSET_CACHE,
+        "page_cache": PAGE_CACHE,
+        "kept_days": KEPT_DAYS,
         "names": sorted({domain for terms in terms_by_app.values() for domain in terms.domains}),
         "rejects_unknown_names": not default_app and not options.http_proxies,
         "site_listeners": listeners.site_listeners(options),

@@ -23,6 +23,8 @@ end)
 
 -- A drain is a file, so that it survives a reload.
 local MARKS = "/edge/drained/"
+-- During a release, each server that has been changed has a file here with the name of its release.
+local RELEASES = "/edge/releases/"
 -- Hosts are checked at full rate while a request is in flight, and for AWAKE_MS after a request or any change.
 local AWAKE_MS, POLL_MS = 1000, 50
 -- Otherwise checks are enabled every REST_MS, for just over one check interval.
@@ -115,6 +117,26 @@ end
 
 core.register_action("wake", { "http-req" }, function()
   wake(AWAKE_MS)
+end)
+
+local function release_of(name)
+  local file = io.open(RELEASES .. name)
+  if not file then
+    return ""
+  end
+  local release = file:read("a")
+  file:close()
+  return release
+end
+
+core.register_action("find_other_release", { "http-res" }, function(txn)
+  local application, release = txn:get_var("txn.application"), release_of(txn.sf:srv_name())
+  for _, entry in ipairs(servers) do
+    local is_in_use = not (entry.out or hosts[entry.host].is_down or entry.name:find(":backup$"))
+    if entry.application == application and is_in_use and release_of(entry.name) ~= release then
+      txn:set_var("txn.other_host", entry.host)
+    end
+  end
 end)
 
 core.event_sub({ "SERVER_CHECK" }, function(_, server)
