@@ -110,7 +110,7 @@ def commands(folder: Path, holdfast: Sequence[str]) -> dict[str, float]:
         with (folder / "shop/shop/pages.py").open("a") as source:
             source.write(f"# {secrets.token_hex()}\n")
         # The older version has no `--app`; both accept this spelling.
-        run([*holdfast, "release", "app", "--yes"], folder)
+        run([*holdfast, "release", "--app", "app", "--yes"], folder)
 
     found = [timed("`status`", status, 5), timed("`plan`", lambda: plan(folder, holdfast), 5)]
     found.append(timed("`release` of a changed line", release, 5))

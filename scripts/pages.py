@@ -21,7 +21,7 @@ from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import format_answer, interpret_answers, read_answers
 from holdfast.drills.faults.catalogue import faults_of, scenarios
-from holdfast.model.aliases import ALIASES
+from holdfast.model.aliases import SHORTCUTS
 from holdfast.model.contract import Component
 from holdfast.model.errors import Exit
 from holdfast.views.description.markdown import render_description
@@ -108,12 +108,8 @@ def cli_page() -> str:
 
 
 def _aliases() -> list[str]:
-    text = (
-        "The spellings of version 1.0 keep working, and so do three names that other tools use. "
-        "`logs -f` follows the logs unless `-` or a name that ends in `.yaml` or `.yml` comes next."
-    )
-    rows = [f"| `{alias}` | `{command}` |" for alias, command in ALIASES.items()]
-    return ["## Other spellings", "", _wrapped(text), "", "| you may write | for |", "|---|---|", *rows]
+    rows = [f"| `{alias}` | `{command}` |" for alias, command in SHORTCUTS.items()]
+    return ["## Other spellings", "", "| you may write | for |", "|---|---|", *rows]
 
 
 def _wrapped(text: str) -> str:

@@ -1,17 +1,13 @@
-"""The spellings of version 1.0 lead to the same functions as the current ones."""
+"""Shortcuts run their commands, the names of version 1.0 get a hint, and stored commands are still understood."""
 
 from typing import Any
 
 import pytest
-from typer.core import TyperArgument
 
 from holdfast.cli.dispatch import VerbGroup, load_command
 from holdfast.cli.verbs import VERBS
-from holdfast.model.aliases import ALIASES, expand_alias, respell_command
-from tests.support.project import ROOT
-
-LINES = (ROOT / "tests/data/commands-1.0.txt").read_text().splitlines()[1:]
-COMMANDS_1_0 = {command: parameters.split() for command, _, parameters in (line.partition(":") for line in LINES)}
+from holdfast.model.aliases import FORMER_COMMANDS, SHORTCUTS, respell_command
+from holdfast.model.errors import Exit
 
 
 def parse(line: str) -> tuple[str | None, dict[str, Any]]:
@@ -28,18 +24,26 @@ def test_there_are_at_most_24_top_level_commands() -> None:
 
 
 def test_no_alias_hides_a_command() -> None:
-    assert not ALIASES.keys() & VERBS.keys()
+    assert not (SHORTCUTS | FORMER_COMMANDS).keys() & VERBS.keys()
+    assert set((SHORTCUTS | FORMER_COMMANDS).values()) <= VERBS.keys()
 
 
-@pytest.mark.parametrize("old_command", COMMANDS_1_0)
-def test_a_command_of_1_0_keeps_its_arguments_and_options(old_command: str) -> None:
-    verb = " ".join(expand_alias(old_command.split()))
-    params = load_command(verb).params
-    options = {name for param in params for name in (*param.opts, *param.secondary_opts)}
-    old_options = {name for name in COMMANDS_1_0[old_command] if name.startswith("-")}
-    assert old_options <= options
-    argument_count = sum(isinstance(param, TyperArgument) for param in params) + (f"{verb} NAME" in ALIASES)
-    assert argument_count == len(COMMANDS_1_0[old_command]) - len(old_options)
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("rotate -y", "use holdfast secret rotate"),
+        ("state key", "use holdfast secret recovery-key"),
+        ("release news -y", "No such command 'news'"),
+        ("release rollback news -y", "unexpected extra argument"),
+        ("app restart cache -y", "unexpected extra argument"),
+        ("lab soak", "No such command 'soak'"),
+    ],
+)
+def test_a_spelling_of_1_0_is_refused_and_changes_nothing(desk, line, message):
+    before = desk.files()
+    code, _, said = desk.holdfast(*line.split())
+    assert (code, desk.files()) == (Exit.USAGE, before)
+    assert message in said
 
 
 def test_short_options_have_one_meaning() -> None:
@@ -51,21 +55,10 @@ def test_short_options_have_one_meaning() -> None:
 @pytest.mark.parametrize(
     ("alias", "current"),
     [
-        ("state key -f x.yaml", "secret recovery-key -f x.yaml"),
-        ("exec all -- df -f", "host exec all -- df -f"),
-        ("run -- restart", "app run -- restart"),
-        ("deploy news", "release --app news"),
+        ("deploy --app news", "release --app news"),
         ("rollback", "release rollback"),
         ("ssh a -- uptime", "host exec a -- uptime"),
-        ("release news -y", "release --app news -y"),
-        ("release -yf x.yaml news", "release --app news -y --file x.yaml"),
-        ("release --timeout 5 rollback news", "release rollback --app news --timeout 5"),
-        ("restart --without b cache", "app restart --layer cache --without b"),
-        ("restart", "app restart --app app"),
-        ("logs -f", "logs --follow"),
-        ("logs -f timeout --host a", "logs timeout --follow --host a"),
-        ("logs -fn 5", "logs --follow --lines 5"),
-        ("logs -f x.yaml", "logs --file x.yaml"),
+        ("release --timeout 5 rollback --app news", "release rollback --app news --timeout 5"),
         ("check -f x.yaml servers", "check servers --file x.yaml"),
     ],
 )
@@ -78,6 +71,7 @@ def test_an_alias_means_the_same_as_the_current_spelling(alias: str, current: st
     [
         ("replace b --layer database", "host replace b --layer database"),
         ("restart cache", "app restart --layer cache"),
+        ("rollback", "release rollback"),
         ("backup run", "backup run"),
         ("", ""),
     ],

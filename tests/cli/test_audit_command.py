@@ -49,7 +49,7 @@ def carried(folder: Path) -> str:
 @pytest.mark.slow
 def test_an_audit_ends_with_a_report_and_knows_the_last_one(desk: Desk, tmp_path: Path) -> None:
     folder = carried(tmp_path / "usb")
-    code, printed, said = desk.holdfast("audit", "--lists", folder, "-o", "json")
+    code, printed, said = desk.holdfast("check", "security", "--lists", folder, "-o", "json")
     first = json.loads(printed)
     assert (code, first["unknown"], first["former"]) == (Exit.DEGRADED, [], "")
     assert [(each["subject"], each["hosts"]) for each in first["findings"]] == [("openssl", ["a", "b", "c"])]
@@ -58,7 +58,7 @@ def test_an_audit_ends_with_a_report_and_knows_the_last_one(desk: Desk, tmp_path
     mended = {**ANSWER["packages"][0], "source_version": "3.5.5-1"}
     for machine in desk.machines.values():
         machine.tells["audit"] = machine.tells["audit"] | {"packages": [mended], "debians": ["libssl3t64"]}
-    code, printed, _ = desk.holdfast("audit", "--lists", folder)
+    code, printed, _ = desk.holdfast("check", "security", "--lists", folder)
     assert code == Exit.OK
     assert "0 new, 1 gone" in printed
 
@@ -68,7 +68,7 @@ def test_what_cannot_be_known_is_told(desk: Desk) -> None:
     desk.down = {"b"}
     for host in "ac":
         desk.machines[host].tells["audit"] = ANSWER | {"lists_s": 4e9, "packages": [], "debians": []}
-    code, printed, _ = desk.holdfast("audit")
+    code, printed, _ = desk.holdfast("check", "security")
     assert code == Exit.UNKNOWN
     assert "the list of vulnerabilities: unknown (https://security-tracker.debian.org: no route)" in printed
     assert "b: b (10.77.0.12): no answer on port 22" in printed
@@ -77,9 +77,9 @@ def test_what_cannot_be_known_is_told(desk: Desk) -> None:
     shutil.rmtree(kept)
     carried(kept)
     os.utime(kept / STABLE.codename, (NOW.timestamp() - 1e7,) * 2)
-    assert "the list of vulnerabilities: unknown since 2026-08-31" in desk.holdfast("audit")[1]
+    assert "the list of vulnerabilities: unknown since 2026-08-31" in desk.holdfast("check", "security")[1]
 
 
 def test_a_server_that_talks_nonsense_is_unknown(desk: Desk) -> None:
     desk.machines["c"].tells["audit"] = {"listening": "everything"}
-    assert "c: c sent an invalid response" in desk.holdfast("audit")[1]
+    assert "c: c sent an invalid response" in desk.holdfast("check", "security")[1]

@@ -41,8 +41,8 @@ def deserted(desk: Desk) -> Desk:
 
 def test_without_every_host_nobody_is_left_to_ask(desk: Desk) -> None:
     words = [word for host in "abc" for word in ("--without", host)]
-    for verb in ("plan", "apply", "status", "diff"):
-        code, _, said = desk.holdfast(verb, *words)
+    for verb in ("plan", "apply", "status", "check drift"):
+        code, _, said = desk.holdfast(*verb.split(), *words)
         assert (code, "no host is left to ask" in said) == (Exit.USAGE, True)
 
 
@@ -64,7 +64,9 @@ def test_a_plan_that_misses_a_host_is_not_saved(desk: Desk) -> None:
     assert (desk.folder / "p.json").exists()
 
 
-@pytest.mark.parametrize("words", [("apply", "-y"), ("release", "-y"), ("switchover", "-y"), ("diff",), ("plan",)])
+@pytest.mark.parametrize(
+    "words", [("apply", "-y"), ("release", "-y"), ("switchover", "-y"), ("check", "drift"), ("plan",)]
+)
 def test_a_silent_cluster_has_one_exit_code(deserted: Desk, words: tuple[str, ...]) -> None:
     assert deserted.holdfast(*words)[0] == Exit.DEGRADED
 
@@ -110,9 +112,9 @@ def test_a_wrong_word_is_answered_with_the_right_ones(desk: Desk) -> None:
     assert "'status'" in desk.holdfast("staus")[2]
     code, _, said = desk.holdfast("drill", "run", "leader-krash")
     assert (code, "did you mean 'leader-crash'?" in said) == (Exit.USAGE, True)
-    code, _, said = desk.holdfast("exec", "boss", "--", "true")
+    code, _, said = desk.holdfast("host", "exec", "boss", "--", "true")
     assert (code, "known: leader" in said) == (Exit.USAGE, True)
-    assert desk.holdfast("topology", "--live")[0] == Exit.USAGE
+    assert desk.holdfast("show", "topology", "--live")[0] == Exit.USAGE
 
 
 def test_a_vault_that_cannot_be_read_is_one_sentence(desk: Desk) -> None:
@@ -159,7 +161,7 @@ def test_data_lose_no_sign(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_dash_is_standard_output_or_input(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    code, printed, _ = desk.holdfast("topology", "--svg", "-")
+    code, printed, _ = desk.holdfast("show", "topology", "--svg", "-")
     assert (code, printed.startswith("<svg")) == (Exit.OK, True)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO((desk.folder / "cluster.yaml").read_bytes())))
     code, printed, _ = desk.holdfast("check", "--explain", "-f", "-", "-o", "json")
@@ -220,16 +222,16 @@ def test_a_command_runs_wherever_a_role_is(desk: Desk, monkeypatch: pytest.Monke
     monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
     for name, (code, text) in {"a": (0, "one\n\ntwo\n"), "b": (4, "no end"), "c": (0, "")}.items():
         desk.machines[name].says = f"{text}\nmark{code}\n"
-    code, printed, _ = desk.holdfast("exec", "all", "--", "df", "-h")
+    code, printed, _ = desk.holdfast("host", "exec", "all", "--", "df", "-h")
     assert code == 4
     assert sorted(printed.splitlines()) == ["a: ", "a: one", "a: two", "b: no end"]
     assert desk.machines["a"].done[-1].endswith("mark df -h")
     desk.down = {"b"}
-    code, printed, said = desk.holdfast("exec", "database", "-o", "json", "--", "df")
+    code, printed, said = desk.holdfast("host", "exec", "database", "-o", "json", "--", "df")
     assert (code, "b (10.77.0.12): no answer" in said) == (Exit.DEGRADED, True)
     hosts = json.loads(printed)["hosts"]
     assert [(each["host"], each["exit_code"]) for each in hosts] == [("a", 0), ("b", None), ("c", 0)]
-    assert desk.holdfast("exec", "c", "--", "df")[0] == Exit.OK
+    assert desk.holdfast("host", "exec", "c", "--", "df")[0] == Exit.OK
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ def finding(desk: Desk, *obstacles: Finding) -> None:
     desk.monkeypatch.setattr(verb, "examine", examine)
 
 
-@pytest.mark.parametrize("words", [("preflight",), ("plan",), ("apply", "-y")])
+@pytest.mark.parametrize("words", [("check", "servers"), ("plan",), ("apply", "-y")])
 def test_a_refusal_stops_everything(desk: Desk, words: tuple[str, ...]) -> None:
     finding(desk, refusal(Check.DISK, "b", "it is full", "empty it"))
     code, printed, said = desk.holdfast(*words)

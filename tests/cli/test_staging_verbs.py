@@ -103,7 +103,7 @@ def test_a_second_copy_may_bring_a_mail_relay_to_another_host(
     desk = Desk(tmp_path, monkeypatch, capsys, {name: WithCopy(name) for name in "ab"})
     for text in "01":
         (tmp_path / "site/index.php").write_text(text)
-        assert desk.holdfast("release", "app", "-y")[0] == Exit.OK
+        assert desk.holdfast("release", "--app", "app", "-y")[0] == Exit.OK
     assert "done: " in desk.holdfast("staging", "create", "--app", "app", "-y")[2]
     # These servers need no change, so no apply has noted the first relay.
     write_layout(tmp_path / ".holdfast", layout_of(make_design(load(tmp_path / "cluster.yaml"))))

@@ -143,7 +143,7 @@ def test_check_fails_on_unshared_files_but_other_commands_work(
     code, _, error = desk.holdfast("check")
     assert code
     assert "would be missing on the others" in " ".join(error.split())
-    assert desk.holdfast("describe")[0] == 0
+    assert desk.holdfast("show", "design")[0] == 0
 
 
 @pytest.mark.parametrize(("change", "said"), table("refused"))
@@ -166,7 +166,7 @@ def test_check_and_describe_agree_on_single_points_of_failure(
     folder: Path, change: str, said: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     desk = Desk(written(folder, change).parent, monkeypatch, capsys)
-    checked, described = (" ".join(desk.holdfast(verb)[1].split()) for verb in ("check", "describe"))
+    checked, described = (" ".join(desk.holdfast(*verb.split())[1].split()) for verb in ("check", "show design"))
     assert said in checked
     assert bool(re.search(r" [a-e]: single point", checked)) == ("is a single point of failure" in described)
 

@@ -110,7 +110,7 @@ def test_a_challenge_follows_a_cname(edges: LabCluster, pebble: Authority) -> No
 def test_a_stolen_key_is_replaced_by_a_rotation(edges: LabCluster, pebble: Authority) -> None:
     public_key = ("openssl", "pkey", "-pubout", "-in", "/etc/holdfast/public/edge.pem")
     before, stolen = agreed(edges, pebble, "abc"), edges.inside("a", *public_key)
-    edges.holdfast("rotate", "-y", timeout_s=900)
+    edges.holdfast("secret", "rotate", "-y", timeout_s=900)
     agreed(edges, pebble, "abc", not_this=before)
     assert edges.inside("a", *public_key) != stolen
 

@@ -161,7 +161,7 @@ def test_a_reverted_host_runs_no_old_code_until_apply(cluster: LabCluster) -> No
     seconds_until(lambda: "200 OK" in fetch(cluster, "app", "/", "b"))
     edition = token_hex()
     (cluster.folder / "site/index.php").write_text(edition)
-    cluster.holdfast("release", "app", "-y")
+    cluster.holdfast("release", "--app", "app", "-y")
     cluster.lab.revert("b")
     cluster.power("on", "b")
     seconds_until(lambda: cluster.inside("b", "readlink", ROOT).strip() == "/dev/null")
@@ -176,11 +176,11 @@ def test_a_reverted_host_runs_no_old_code_until_apply(cluster: LabCluster) -> No
 
 def test_files_are_imported_into_a_container_without_a_shell(cluster: LabCluster, tmp_path: Path) -> None:
     (tmp_path / "photo").write_text("imported")
-    cluster.holdfast("import", "--app", "box", "--files", str(tmp_path), "-y")
+    cluster.holdfast("app", "import", "--app", "box", "--files", str(tmp_path), "-y")
     in_container = ("podman", "exec", "app-box", "/busybox")
     assert cluster.inside("a", *in_container, "cat", "/var/lib/app-box/media/photo") == "imported"
     assert cluster.inside("a", *in_container, "stat", "-c%u", "/var/lib/app-box/media/photo") == "0\n"
-    cluster.holdfast("export", str(tmp_path / "out"), "--app", "box")
+    cluster.holdfast("app", "export", str(tmp_path / "out"), "--app", "box")
     assert measure_archive(tmp_path / "out/files.tar.gz").file_count == 1
 
 

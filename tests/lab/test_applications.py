@@ -75,11 +75,11 @@ def test_three_applications_share_servers_but_neither_visitors_nor_data(company:
     others = started(company, "app.service", "app-news.service")
     page = company.folder / "site/pages/index.html"
     page.write_text(page.read_text().replace("good things", "better things"))
-    told = company.holdfast("release", "site", "-y").stdout
+    told = company.holdfast("release", "--app", "site", "-y").stdout
     assert "better things" in ask(company, "https://www.example.org/")
     assert re.findall(r"(?:app|news)@\w", told) == []
     assert started(company, "app.service", "app-news.service") == others
-    company.holdfast("release", "rollback", "site", "-y")
+    company.holdfast("release", "rollback", "--app", "site", "-y")
     assert company.data("plan")["changes"] == []
 
 

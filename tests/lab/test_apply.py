@@ -67,7 +67,7 @@ def test_a_second_apply_changes_nothing(cluster: LabCluster) -> None:
     assert plan(cluster) == []
     cluster.holdfast("apply", "-y")
     assert since(cluster) == before
-    assert cluster.holdfast("diff").stdout.count("nginx") == 0
+    assert cluster.holdfast("check", "drift").stdout.count("nginx") == 0
 
 
 def test_each_patch_works_on_the_real_patroni_and_is_still_needed(cluster: LabCluster) -> None:
@@ -83,16 +83,16 @@ def test_each_patch_works_on_the_real_patroni_and_is_still_needed(cluster: LabCl
 def test_drift_is_shown_and_repaired(cluster: LabCluster) -> None:
     scribble(cluster, "b", EDGE)
     cluster.inside("c", "systemctl", "stop", "haproxy.service")
-    shown = cluster.data("diff", expect=6)["changes"]
+    shown = cluster.data("check", "drift", expect=6)["changes"]
     assert {(each["member"], each["key"]) for each in shown} == {
         ("nginx@b", f"file:{EDGE}"),
         ("haproxy@c", "unit:haproxy.service"),
     }
-    assert "-# by hand" in cluster.holdfast("diff", expect=6).stdout
+    assert "-# by hand" in cluster.holdfast("check", "drift", expect=6).stdout
     cluster.holdfast("apply", "-y")
     assert "by hand" not in cluster.inside("b", "cat", EDGE)
     assert cluster.inside("c", "systemctl", "is-active", "haproxy.service") == "active\n"
-    cluster.holdfast("diff")
+    cluster.holdfast("check", "drift")
     assert plan(cluster) == []
 
 
@@ -138,7 +138,7 @@ def test_a_killed_apply_is_resumed_by_one_operator_at_a_time(cluster: LabCluster
     assert plan(cluster) == []
     environments = [cluster.inside(host, "cat", "/etc/holdfast/app.env") for host in cluster.hosts]
     assert all("killed" in each for each in environments)
-    killed, resumed, refused = [run["result"] for run in cluster.data("history")["runs"]][-3:]
+    killed, resumed, refused = [run["result"] for run in cluster.data("show", "history")["runs"]][-3:]
     assert (killed, resumed) == ("", "done")
     assert "locked" in refused
     # Whoever was out of use when the apply was killed is in use again.

@@ -59,7 +59,7 @@ def test_holes_are_found_and_gone_when_they_are_mended(
 ) -> None:
     (tmp_path / STABLE.codename).write_bytes(zlib.compress(TRACKER))
     (tmp_path / EXPLOITED_FILE).write_text('{"vulnerabilities": []}')
-    audit = ("audit", "--lists", str(tmp_path))
+    audit = ("check", "security", "--lists", str(tmp_path))
     before = cluster.data(*audit, expect=None)
     with holes(cluster):
         found = cluster.data(*audit, expect=3)

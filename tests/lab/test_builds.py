@@ -75,7 +75,7 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
     source = roomy.folder / example / page
     source.write_text(source.read_text().replace(words, f"{words} still"))
     begun_s = time.monotonic()
-    said = roomy.holdfast("release", example, "-y").stderr
+    said = roomy.holdfast("release", "--app", example, "-y").stderr
     took_s = time.monotonic() - begun_s
     measured("a changed line was live on all servers after (s)", took_s)
     assert f"{words} still" in visit(roomy, *post)
@@ -85,7 +85,7 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
     # What fails before the first server changes leaves all as it is.
     roomy.edit("before_release: ", "before_release: echo no such column && false && ")
     source.write_text(source.read_text().replace("still", "never"))
-    refused = roomy.holdfast("release", example, "-y", expect=1).stderr
+    refused = roomy.holdfast("release", "--app", example, "-y", expect=1).stderr
     assert ": no such column\n" in refused
     assert f"{words} still" in visit(roomy, *post)
 
@@ -94,7 +94,7 @@ def test_the_run_lines_of_a_containerfile_are_not_root_on_the_server(roomy: LabC
     deploy(roomy, "container", "poll")
     with (roomy.folder / "container" / "Containerfile").open("a") as file:
         file.write('USER root\nRUN read -r _ id _ < /proc/self/uid_map; echo "root is $id"; false\n')
-    said = roomy.holdfast("release", "container", "-y", expect=1).stderr
+    said = roomy.holdfast("release", "--app", "container", "-y", expect=1).stderr
     assert re.search(r"root is [1-9]\d{5}", said), said
 
 
@@ -113,9 +113,9 @@ def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: 
     source = roomy.folder / "container" / "poll.py"
     source.write_text(source.read_text().replace("How it stands", "So far"))
     with visitors(roomy.vip, NAME, roomy.authority) as answers:
-        roomy.holdfast("release", "container", "-y")
+        roomy.holdfast("release", "--app", "container", "-y")
         assert "So far" in visit(roomy)
-        roomy.holdfast("release", "rollback", "container", "-y")
+        roomy.holdfast("release", "rollback", "--app", "container", "-y")
         assert "How it stands" in visit(roomy)
     measured("pages that visitors asked for meanwhile", answers.total())
     assert set(answers) == {"HTTP/1.1 200 OK"}

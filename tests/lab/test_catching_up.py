@@ -80,6 +80,6 @@ def test_a_gate_waits_for_a_replica_that_catches_up(lab: LabCluster) -> None:
 
 def test_a_rebuild_shows_its_rate(lab: LabCluster) -> None:
     replica = next(host for host in lab.hosts if host != lab.leader("postgres"))
-    done = lab.holdfast("replace", replica, "--layer", "database", "-y")
+    done = lab.holdfast("host", "replace", replica, "--layer", "database", "-y")
     print(done.stdout, done.stderr)
     assert re.search(r"from the leader.*  [\d.]+ MB/s", done.stdout + done.stderr)

@@ -132,7 +132,7 @@ def reached_by_builds(cluster: LabCluster, *holdfast: str | Path) -> set[str]:
     try:
         for name, line in attempts.items():
             file.write_text(BUILD_FILE.format(line))
-            said = run(cluster.folder, *holdfast, "release", "app", "-y", expect=1)
+            said = run(cluster.folder, *holdfast, "release", "--app", "app", "-y", expect=1)
             assert line in said
             if MARKER in said:
                 reached.add(name)

@@ -217,7 +217,7 @@ def test_one_command_replaces_all_servers_at_once(database: Database, measured: 
         begun_s = time.monotonic()
         shown = [cluster.inside(host, "ssh-keygen", "-lf", HOST_KEY).split()[1] for host in cluster.hosts]
         keys = [word for each in shown for word in ("--host-key", each)]
-        cluster.holdfast("replace", *cluster.hosts, *keys, "-y", timeout_s=setup.apply_s)
+        cluster.holdfast("host", "replace", *cluster.hosts, *keys, "-y", timeout_s=setup.apply_s)
         clients.go_on()
         measured("replaced servers serve clients again after (s)", time.monotonic() - begun_s)
     assert saved

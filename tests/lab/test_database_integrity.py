@@ -90,7 +90,7 @@ def test_a_corrupt_member_is_degraded_and_avoided_until_it_is_rebuilt(database: 
     cluster.inside(host, "systemctl", "restart", setup.unit, timeout_s=120)
     assert wait_for_warning(database, host, Code.DATA_CORRUPT)["state"] == "degraded"
 
-    cluster.holdfast("replace", host, "--layer", "database", "-y")
+    cluster.holdfast("host", "replace", host, "--layer", "database", "-y")
     cluster.ready()
     assert len(database.sql("SELECT * FROM victim", host).splitlines()) == 1000
     assert cluster.inside(host, "ls", setup.quarantine)

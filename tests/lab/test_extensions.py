@@ -70,11 +70,13 @@ def test_a_library_is_preloaded_and_nothing_is_dropped(vectors: LabCluster) -> N
 
 def test_an_export_with_vectors_is_imported_again(programs: LabCluster, tmp_path: Path) -> None:
     app = ("--app", ON_POSTGRES)
-    psql = ("run", *app, "--", "sh", "-c", 'psql "$DATABASE_URL" -XqAt -v ON_ERROR_STOP=1 -c "$0"')
+    psql = ("app", "run", *app, "--", "sh", "-c", 'psql "$DATABASE_URL" -XqAt -v ON_ERROR_STOP=1 -c "$0"')
     programs.holdfast(*psql, TABLE)
-    programs.holdfast("export", str(tmp_path / "out"), *app)
+    programs.holdfast("app", "export", str(tmp_path / "out"), *app)
     programs.holdfast(*psql, "DELETE FROM embeddings")
-    programs.holdfast("import", str(tmp_path / "out/database.sql.gz"), *app, "--replace", "-y", timeout_s=COMMAND_S)
+    programs.holdfast(
+        "app", "import", str(tmp_path / "out/database.sql.gz"), *app, "--replace", "-y", timeout_s=COMMAND_S
+    )
     assert programs.holdfast(*psql, NEAREST).stdout.split() == ["42"]
 
 

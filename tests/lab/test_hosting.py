@@ -244,7 +244,7 @@ def test_a_first_restore_follows_no_link_that_another_host_makes(site: LabCluste
 def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_path: Path) -> None:
     upload(site, "newest", SECRET)
     (tmp_path / "moved").write_bytes(bytes(30_000_000))
-    words = ("import", "--app", "app", "--files", str(tmp_path), "--into", "uploads", "--replace", "-y")
+    words = ("app", "import", "--app", "app", "--files", str(tmp_path), "--into", "uploads", "--replace", "-y")
     with disks_filled(site, UPLOADS_REFUSED_PERCENT + 1):
         assert "nothing was changed. Make room" in site.holdfast(*words, expect=1).stderr
     # A brick looks at its disk every five seconds.
@@ -260,7 +260,7 @@ def test_a_dump_that_would_fill_the_disks_is_refused(site: LabCluster, tmp_path:
         "-- MySQL dump\nCREATE TABLE t (id INT PRIMARY KEY);\n-- Dump completed\n"
     )
     with disks_filled(site, DISK_NEARLY_FULL_PERCENT + 1, "c"):
-        said = site.holdfast("import", str(dump), "--app", "wiki", "--replace", "-y", expect=None).stderr
+        said = site.holdfast("app", "import", str(dump), "--app", "wiki", "--replace", "-y", expect=None).stderr
     assert "c has room for 0 MB; nothing was changed" in said
 
 
@@ -340,7 +340,7 @@ def test_a_link_in_the_place_of_a_folder_mounts_nothing_of_another_site(site: La
 def test_a_release_with_a_link_in_the_place_of_a_folder_is_refused(site: LabCluster) -> None:
     (link := site.folder / "hosted/uploads").symlink_to("staff")
     try:
-        done = site.holdfast("release", "wiki", "-y", expect=None, timeout_s=600)
+        done = site.holdfast("release", "--app", "wiki", "-y", expect=None, timeout_s=600)
     finally:
         link.unlink()
     assert done.returncode
@@ -357,7 +357,7 @@ def test_neither_a_broken_site_nor_a_failed_unit_blocks_an_update(site: LabClust
             site.inside(host, "sed", "-i", "1a http_response_code(500); // broken", script)
             site.inside(host, "systemd-run", "--unit=nightly", "false")
         seconds_until(lambda: ask(site, "/", Host=WIKI).status >= 500)
-        done = site.holdfast("patch", "socat", "-y", timeout_s=600)
+        done = site.holdfast("host", "patch", "socat", "-y", timeout_s=600)
         assert having(site, "socat", newer) == ["c"]
         assert "wiki@c is unhealthy" in " ".join((done.stdout + done.stderr).split())
         assert ask(site, "/").body == b"home"
@@ -375,7 +375,7 @@ def test_neither_a_dead_source_nor_an_interrupted_dpkg_blocks_an_update(site: La
     # What dpkg leaves when it is killed: a journal that it has not taken in.
     site.inside("c", "touch", "/var/lib/dpkg/updates/0000")
     try:
-        site.holdfast("patch", "socat", "-y", timeout_s=600)
+        site.holdfast("host", "patch", "socat", "-y", timeout_s=600)
         assert having(site, "socat", newer) == ["c"]
         assert "127.0.0.1:9/vendor are left out" in site.holdfast("status", expect=None).stdout
     finally:

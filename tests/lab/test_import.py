@@ -39,22 +39,22 @@ def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster, tmp_path: Path
     text = cluster.inside(cluster.leader("postgres"), "runuser", "-u", "postgres", "--", "pg_dump", "app")
     dump = cluster.folder / "old.sql"
     dump.write_text(text)
-    assert "--replace" in cluster.holdfast("import", str(dump), "-y", expect=2).stderr
+    assert "--replace" in cluster.holdfast("app", "import", str(dump), "-y", expect=2).stderr
     ask(cluster, "INSERT INTO old_notes VALUES (0, 'written after the dump')")
     dump.write_text(text.replace(END, f"SELECT 1 / 0;\n{END}"))
-    assert "division by zero" in cluster.holdfast("import", str(dump), "-y", "--replace", expect=1).stderr
-    assert "division by zero" in cluster.holdfast("import", str(dump), "--plan", expect=1).stderr
+    assert "division by zero" in cluster.holdfast("app", "import", str(dump), "-y", "--replace", expect=1).stderr
+    assert "division by zero" in cluster.holdfast("app", "import", str(dump), "--plan", expect=1).stderr
     assert ask(cluster, "SELECT count(*) FROM old_notes") == "5001"
     dump.write_text(text)
-    cluster.holdfast("import", str(dump), "-y", "--replace")
+    cluster.holdfast("app", "import", str(dump), "-y", "--replace")
     assert ask(cluster, "SELECT count(*) FROM old_notes") == "5000"
     assert ask(cluster, "SELECT tableowner FROM pg_tables WHERE tablename = 'old_notes'") == "app"
     timed = json.loads(max(cluster.folder.glob(".holdfast/runs/*/import.json")).read_text())["dump"]
     assert (timed["size_bytes"], timed["took_s"] > 0) == (dump.stat().st_size, True)
-    cluster.holdfast("export", str(tmp_path))
+    cluster.holdfast("app", "export", str(tmp_path))
     assert notes_at_a_hoster(cluster, tmp_path / "database.sql.gz") == "5000"
     ask(cluster, "TRUNCATE old_notes")
-    cluster.holdfast("import", str(tmp_path / "database.sql.gz"), "-y", "--replace")
+    cluster.holdfast("app", "import", str(tmp_path / "database.sql.gz"), "-y", "--replace")
     assert ask(cluster, "SELECT count(*) FROM old_notes") == "5000"
     ask(cluster, "DROP TABLE old_notes")
     cluster.healthy()

@@ -92,7 +92,7 @@ def test_an_update_of_mariadb_follows_no_link_among_its_data(sites: LabCluster) 
     sites.inside("c", *as_user("mysql"), "ln", "-s", secret, link)
     try:
         publish(sites, "mariadb-server", newer := f"+lab{time.time():.0f}", hosts="c")
-        sites.holdfast("patch", "mariadb-server", "-y", timeout_s=600)
+        sites.holdfast("host", "patch", "mariadb-server", "-y", timeout_s=600)
         assert having(sites, "mariadb-server", newer) == ["c"]
         assert sites.inside("c", *owners) == before
     finally:

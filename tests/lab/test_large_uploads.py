@@ -71,7 +71,7 @@ def test_an_interrupted_import_continues(site: LabCluster, tmp_path: Path) -> No
         (folder := tmp_path / f"{number % 3}/{number % 7}").mkdir(parents=True, exist_ok=True)
         (folder / f"{number}.jpg").write_bytes(os.urandom(2000))
     site.inside("a", "touch", f"{FOLDER}/present")
-    command = ("import", "--files", str(tmp_path), "--replace", "-y")
+    command = ("app", "import", "--files", str(tmp_path), "--replace", "-y")
 
     # A test run in the background ignores SIGINT, and the command would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -92,7 +92,7 @@ def test_loaded_files_are_durable_and_heal_like_any_other(site: LabCluster, tmp_
     for number in range(200):
         (folder := tmp_path / f"new/{number % 5}").mkdir(parents=True, exist_ok=True)
         (folder / str(number)).write_bytes(os.urandom(20_000))
-    assert "one by one" not in site.holdfast("import", "--files", str(tmp_path), "--replace", "-y").stderr
+    assert "one by one" not in site.holdfast("app", "import", "--files", str(tmp_path), "--replace", "-y").stderr
     site.lab.power_off(*site.hosts)
     site.lab.power_on("a", "b")
     changes = "echo more >> new/0/0; mv new/1 moved; rm -r new/2; echo added > new/3/added; chmod 600 new/4/4"
@@ -122,7 +122,7 @@ def test_a_restore_loads_what_is_missing_and_removes_what_is_new(site: LabCluste
 def test_without_one_brick_an_import_goes_through_the_mount(site: LabCluster, tmp_path: Path) -> None:
     (tmp_path / "photo.jpg").write_bytes(os.urandom(2000))
     site.inside("c", "systemctl", "stop", "holdfast-files-witness.socket")
-    stderr = site.holdfast("import", "--files", str(tmp_path), "--replace", "-y").stderr
+    stderr = site.holdfast("app", "import", "--files", str(tmp_path), "--replace", "-y").stderr
     assert "one by one" in stderr
     assert "host c" in stderr
     assert contents(site, "b", FOLDER) == digests(tmp_path)

@@ -161,7 +161,7 @@ def test_worker_and_job_come_back_after_etcd_lost_all_data(machines: LabCluster)
 
 
 def test_the_worker_runs_after_a_rotation(machines: LabCluster) -> None:
-    machines.holdfast("rotate", "-y", timeout_s=900)
+    machines.holdfast("secret", "rotate", "-y", timeout_s=900)
     worker(machines)
 
 

@@ -109,7 +109,7 @@ def complaints(browser: webdriver.Chrome) -> list[str]:
 def test_the_page_shows_all_members_to_those_who_log_in(
     logging: LabCluster, browser: webdriver.Chrome, measured: Measured
 ) -> None:
-    with logging.running("console") as console:
+    with logging.running("show", "console") as console:
         assert console.stderr
         told = console.stderr.readline() + console.stderr.readline()
         (user, password), (url,) = re.findall(r"user (\S+), password (\S+)", told)[0], re.findall(r"http://\S+", told)

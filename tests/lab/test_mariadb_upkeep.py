@@ -87,7 +87,7 @@ def test_deleted_uploads_come_back_on_every_host(site: LabCluster) -> None:
 
 def test_they_take_new_secrets_and_refuse_the_old_ones(site: LabCluster, measured: Measured) -> None:
     with all_replaced(site, site, measured), meanwhile(site, LOGINS) as logins:
-        assert "not replaced: backup/files" in site.holdfast("rotate", "-y", timeout_s=COMMAND_S).stderr
+        assert "not replaced: backup/files" in site.holdfast("secret", "rotate", "-y", timeout_s=COMMAND_S).stderr
     answers = Counter(logins)
     measured("logins to the database", str(dict(answers)))
     assert answers["in"]

@@ -35,7 +35,9 @@ def test_the_site_has_arrived_with_its_new_address(agency: Agency) -> None:
     assert agency.ask("/wp-content/uploads/logo.txt").text == "logo\n"
     assert agency.ask("/wp-content/gallery/cake.txt").text == "cake\n"
     assert agency.ask("/wp-content/uploads/woocommerce_uploads/recipe.txt").status == 403
-    assert json.loads(agency.holdfast("run", "--app", "app", "--", "php", "-r", OPTION).stdout.splitlines()[-1]) == [
+    assert json.loads(
+        agency.holdfast("app", "run", "--app", "app", "--", "php", "-r", OPTION).stdout.splitlines()[-1]
+    ) == [
         f"{URL}/wp-content/uploads/logo.txt",
         {"größe": f"{URL}/größe"},
         {"link": f"{URL}/bread/"},
@@ -47,7 +49,7 @@ def test_the_site_has_arrived_with_its_new_address(agency: Agency) -> None:
 
 
 def test_imported_uploads_are_in_the_backups_at_once(agency: Agency) -> None:
-    agency.holdfast("run", "--", "rm", "wp-content/gallery/cake.txt")
+    agency.holdfast("app", "run", "--", "rm", "wp-content/gallery/cake.txt")
     agency.holdfast("restore", "--layer", "app", "--latest", "--missing", "-y")
     seconds_until(lambda: agency.ask("/wp-content/gallery/cake.txt").text == "cake\n", 10)
 
@@ -55,15 +57,15 @@ def test_imported_uploads_are_in_the_backups_at_once(agency: Agency) -> None:
 def test_a_plan_finds_what_only_the_database_refuses(agency: Agency, tmp_path: Path) -> None:
     text = gzip.decompress((agency.folder / "old.sql.gz").read_bytes())
     (tmp_path / "bad.sql").write_bytes(text.replace(b"`grp` int", b"`grp` nonsense"))
-    said = agency.holdfast("import", "--app", "app", "--plan", str(tmp_path / "bad.sql"), expect=1).stderr
+    said = agency.holdfast("app", "import", "--app", "app", "--plan", str(tmp_path / "bad.sql"), expect=1).stderr
     assert "table bk7_tickets: the database refused a statement" in said
     assert agency.sql("SHOW DATABASES LIKE 'app-%'") == ""
     assert agency.ask("/bread/").status == 200
 
 
 def test_the_old_server_takes_back_what_was_written_after_the_cutover(agency: Agency, tmp_path: Path) -> None:
-    agency.holdfast("run", "--app", "app", "--", "php", "-r", WRITE)
-    agency.holdfast("export", str(tmp_path / "out"), "--app", "app")
+    agency.holdfast("app", "run", "--app", "app", "--", "php", "-r", WRITE)
+    agency.holdfast("app", "export", str(tmp_path / "out"), "--app", "app")
     pack = ["tar", "--create", "agency/back.sh", "old", "old.sql.gz", "--directory", str(tmp_path), "out"]
     packed = subprocess.check_output(pack, cwd=agency.folder)
     go_back = agency.lab.shell_argv("a", ("sh", "-c", GO_BACK, READ))
@@ -73,7 +75,7 @@ def test_the_old_server_takes_back_what_was_written_after_the_cutover(agency: Ag
 
 def test_a_closed_site_opens_when_its_export_is_imported(agency: Agency, tmp_path: Path) -> None:
     dump, files = tmp_path / "out/database.sql.gz", tmp_path / "out/files.tar.gz"
-    agency.holdfast("export", str(dump.parent), "--app", "app")
+    agency.holdfast("app", "export", str(dump.parent), "--app", "app")
     with tarfile.open(files) as archive:
         assert "wp-content/gallery/cake.txt" in {str(Path(name)) for name in archive.getnames()}
     vault = Vault.beside(agency.file)
@@ -84,7 +86,9 @@ def test_a_closed_site_opens_when_its_export_is_imported(agency: Agency, tmp_pat
         seconds_until(lambda: agency.ask("/wp-admin/install.php").status == 503)
         agency.sql("DELETE FROM bk7_tickets")
     finally:
-        agency.holdfast("import", str(dump), "--files", str(files), "--app", "app", "--replace", "-y", timeout_s=600)
+        agency.holdfast(
+            "app", "import", str(dump), "--files", str(files), "--app", "app", "--replace", "-y", timeout_s=600
+        )
     seconds_until(lambda: agency.ask("/bread/").status == 200)
     assert agency.sql("SELECT count(*) FROM bk7_tickets") == "3"
     assert agency.ask("/wp-content/gallery/cake.txt").text == "cake\n"

@@ -32,7 +32,7 @@ def taken(cluster: LabCluster, source: str, targets: Iterable[ports.Target]) -> 
 def test_nothing_is_open_that_the_design_does_not_need(cluster: LabCluster, measured: Measured) -> None:
     """Tried from outside and between machines; and nothing listens that only the firewall hides."""
     assert {port for _, port in ports.expected_targets(cluster.design, "")} == EDGE
-    found = cluster.data("audit", "--lists", str(cluster.folder), expect=None)
+    found = cluster.data("check", "security", "--lists", str(cluster.folder), expect=None)
     looked_at = next(each["looked_at"] for each in found["checks"] if each["name"] == ports.CHECK_NAME)
     strange = [each for each in found["findings"] if each["check"] == ports.CHECK_NAME]
     measured("unexpected ports", f"{len(strange)} ({looked_at})")

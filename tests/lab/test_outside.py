@@ -65,10 +65,10 @@ def test_a_host_is_reached_by_a_name_that_only_the_jump_host_knows(site: LabClus
     pin = site.inside("b", "ssh-keygen", "-lf", "/etc/ssh/ssh_host_ed25519_key.pub").split()[1]
     text = SPEC.replace("10.85.4.12", f"{{address: 10.85.4.12, ssh: b, host_key: '{pin}'}}")
     laptop = site.without_lab(tmp_path / "laptop", f"{text}ssh: {{key: key, jump: root@10.85.4.11}}\n")
-    assert "10.85.4.11 " in laptop.holdfast("exec", "b", "--", "printenv", "SSH_CLIENT").stdout
+    assert "10.85.4.11 " in laptop.holdfast("host", "exec", "b", "--", "printenv", "SSH_CLIENT").stdout
     laptop.holdfast("status")
     laptop.edit(pin, "SHA256:" + "A" * 43)
-    refused = laptop.holdfast("exec", "b", "--", "true", expect=None)
+    refused = laptop.holdfast("host", "exec", "b", "--", "true", expect=None)
     assert "hosts.b.host_key" in refused.stdout + refused.stderr
 
 

@@ -89,7 +89,7 @@ def test_no_acknowledged_entry_is_lost_when_the_writer_of_both_databases_loses_p
         acknowledged, longest_s = each.result()
         measured(f"{layer}: entries around the cut", len(acknowledged))
         measured(f"{layer}: the longest gap (s)", longest_s)
-        found = programs.holdfast("run", "--app", layer, "--", "sh", "-c", ROWS[layer]).stdout.split()
+        found = programs.holdfast("app", "run", "--app", layer, "--", "sh", "-c", ROWS[layer]).stdout.split()
         assert "TLSv1.3" in found
         assert {*before[layer], *acknowledged} - {*found} == set()
     for host in programs.hosts:
@@ -99,7 +99,7 @@ def test_no_acknowledged_entry_is_lost_when_the_writer_of_both_databases_loses_p
 def test_a_package_writes_to_folders_of_its_own_and_is_prepared_once(programs: LabCluster) -> None:
     programs.ready()
     script = "touch /var/lib/redmine/mine && ! touch /var/log/redmine/default/mine && id -un"
-    done = programs.holdfast("run", "--app", ON_MARIADB, "--", "sh", "-c", script)
+    done = programs.holdfast("app", "run", "--app", ON_MARIADB, "--", "sh", "-c", script)
     assert f"app-{ON_MARIADB}" in done.stdout.split()
     for host in programs.hosts:
         assert programs.inside(host, "find", "/var/lib/redmine", "-user", f"app-{ON_MARIADB}") == ""

@@ -86,10 +86,10 @@ def test_every_host_reboots_though_the_operator_is_cut_off(shop: LabCluster, mea
     assert "known to be exploited: openssl (CVE-2026-1)" in patch(shop, "--check")
     assert all(words in each for words in ("pending for", ": libssl3t64", "exploited") for each in warnings(shop))
     with unharmed(shop, measured):
-        with shop.running("patch", "-y", "--lists", str(shop.folder)) as operator:
+        with shop.running("host", "patch", "-y", "--lists", str(shop.folder)) as operator:
             until(lambda: having(shop, "libssl3t64", new) or operator.poll() is not None)
         (first,) = having(shop, "libssl3t64", new)
-        assert "is being patched" in shop.holdfast("restart", "-y", expect=75).stderr
+        assert "is being patched" in shop.holdfast("app", "restart", "-y", expect=75).stderr
         until(lambda: first not in find_running_machines(shop.lab.plan.name))
         shop.power("on", first)
         assert "patched 2 hosts" in patch(shop)
@@ -149,7 +149,7 @@ def test_a_host_that_loses_power_while_it_installs_goes_on_by_itself(shop: LabCl
     shop.inside("b", "dpkg", "--install", "/srv/updates/socat.deb")
     hangs_once = after_install("test -e /srv/cut || { touch /srv/cut; sync /srv/cut /srv; sleep 120; }")
     publish(shop, "socat", f"{former}.1", hangs_once, "b")
-    with shop.running("patch", "socat", "-y", "--lists", str(shop.folder)) as operator:
+    with shop.running("host", "patch", "socat", "-y", "--lists", str(shop.folder)) as operator:
         until(lambda: "cut" in shop.inside("b", "ls", "/srv") or operator.poll() is not None)
         shop.power("off", "b")
         assert "patched 1 host" in operator.communicate(timeout=RUN_S)[1]

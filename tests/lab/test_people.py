@@ -70,7 +70,7 @@ def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(
     measured("a second operator had joined and applied after (s)", time.monotonic() - begun_s)
     with measured.in_time():
         assert time.monotonic() - begun_s < JOINED_WITHIN_S
-    assert ann.data("history")["runs"][-1]["by"] == "bob"
+    assert ann.data("show", "history")["runs"][-1]["by"] == "bob"
     assert "bob changed the cluster" in ann.holdfast("apply", "-y", expect=1).stderr
 
     # Ann's laptop is stolen. She gets a new one.
@@ -86,7 +86,7 @@ def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(
         rotate_until(bob, "phase 2 of 3", "changing haproxy")
         assert "not this cluster's recovery key" in join(new, recovery_key(ann), expect=1)
         join(new, recovery_key(bob))
-        new.holdfast("rotate", "-y", timeout_s=COMMAND_S)
+        new.holdfast("secret", "rotate", "-y", timeout_s=COMMAND_S)
         bob.holdfast("join")
         measured("rotation, killed once and finished by a colleague (s)", customers.seconds())
     measured("orders", customers.assert_nothing_lost())

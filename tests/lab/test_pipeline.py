@@ -64,7 +64,7 @@ def production(clone: Path) -> Iterator[LabCluster]:
 
 
 def test_only_the_plan_that_was_shown_is_applied(clone: Path, production: LabCluster) -> None:
-    recovery_key = run(production.folder, "holdfast", "state", "key").strip()
+    recovery_key = run(production.folder, "holdfast", "secret", "recovery-key").strip()
     ssh_key = (production.folder / ".holdfast/ssh/id_ed25519").read_text()
     host_keys = (production.folder / ".holdfast/known_hosts.json").read_text()
     given = {"HOLDFAST_RECOVERY_KEY": recovery_key, "HOLDFAST_SSH_KEY": ssh_key, "HOLDFAST_HOST_KEYS": host_keys}

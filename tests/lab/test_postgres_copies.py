@@ -65,7 +65,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 
 def import_dump(site: LabCluster, text: str, *options: str, expect: int = 0) -> str:
     (path := site.folder / "old.sql").write_text(text)
-    return site.holdfast("import", str(path), "-y", *options, expect=expect).stderr
+    return site.holdfast("app", "import", str(path), "-y", *options, expect=expect).stderr
 
 
 def test_another_sort_order_is_refused_until_the_file_names_a_collation(site: LabCluster) -> None:
@@ -79,29 +79,29 @@ def test_another_sort_order_is_refused_until_the_file_names_a_collation(site: La
 def test_row_security_is_kept_or_refused(site: LabCluster) -> None:
     assert "bypass their row security" in import_dump(site, DUMP.format(""), "--replace", expect=1)
     import_dump(site, DUMP.format(FORCE), "--replace")
-    assert site.holdfast("run", *PSQL, QUESTION).stdout.split() == ANSWER
+    assert site.holdfast("app", "run", *PSQL, QUESTION).stdout.split() == ANSWER
 
 
 def test_an_export_has_the_settings_and_comes_back(site: LabCluster, tmp_path: Path) -> None:
-    site.holdfast("run", *PSQL, "CREATE TABLE notes (); ALTER TABLE notes ENABLE ROW LEVEL SECURITY")
-    site.holdfast("export", str(tmp_path))
+    site.holdfast("app", "run", *PSQL, "CREATE TABLE notes (); ALTER TABLE notes ENABLE ROW LEVEL SECURITY")
+    site.holdfast("app", "export", str(tmp_path))
     assert b"-- Collation: en-US" in gzip.decompress((tmp_path / "database.sql.gz").read_bytes())
-    site.holdfast("run", *PSQL, "ALTER DATABASE app RESET ALL")
-    site.holdfast("import", str(tmp_path / "database.sql.gz"), "-y", "--replace", timeout_s=600)
-    assert site.holdfast("run", *PSQL, QUESTION).stdout.split() == ANSWER
+    site.holdfast("app", "run", *PSQL, "ALTER DATABASE app RESET ALL")
+    site.holdfast("app", "import", str(tmp_path / "database.sql.gz"), "-y", "--replace", timeout_s=600)
+    assert site.holdfast("app", "run", *PSQL, QUESTION).stdout.split() == ANSWER
 
 
 def test_a_restored_database_and_table_give_the_same_answers(site: LabCluster) -> None:
     site.holdfast("backup", "run", "-y", timeout_s=600)
     time.sleep(1)
     target = ("--to", datetime.now(UTC).isoformat(), "-y")
-    site.holdfast("run", *PSQL, "DROP TABLE notes")
+    site.holdfast("app", "run", *PSQL, "DROP TABLE notes")
     site.holdfast("restore", "--database", "app", *target, timeout_s=600)
     psql = (*AS_POSTGRES, "psql", "-XqAt", "-d", "app_restored", "-c", f"SET ROLE app; {QUESTION}")
     assert site.inside("a", *psql).split() == ANSWER
     restored = site.holdfast("restore", "--database", "app", "--table", "invoices", *target, timeout_s=600)
     assert "3 rows" in restored.stdout + restored.stderr
-    assert site.holdfast("run", *PSQL, f"SET search_path = restored; {QUESTION}").stdout.split() == ANSWER
+    assert site.holdfast("app", "run", *PSQL, f"SET search_path = restored; {QUESTION}").stdout.split() == ANSWER
 
 
 def test_a_staging_copy_gives_the_same_answers(site: LabCluster) -> None:

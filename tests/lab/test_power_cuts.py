@@ -252,7 +252,7 @@ def patch(campaign: Campaign, case: Case, _record: Record) -> Command:
             case.host, "sh", "-c", f"dpkg --audit; dpkg --verify {PACKAGE} | grep -v ^missing; true"
         )
 
-    words = ("patch", PACKAGE, "-y", "--lists", str(cluster.folder))
+    words = ("host", "patch", PACKAGE, "-y", "--lists", str(cluster.folder))
     return Command(words, range(4), 3.0, r"\w+: (installing|stopping the|starting the) ", undone)
 
 

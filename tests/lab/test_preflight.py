@@ -135,7 +135,7 @@ def new(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 
 def test_fit_servers_pass_and_stay_as_they_are(new: LabCluster, measured: Measured) -> None:
     before, begun = [new.inside(host, "sh", "-c", STATE) for host in new.hosts], time.monotonic()
-    found = new.data("preflight")
+    found = new.data("check", "servers")
     measured("the preflight of three servers took (s)", time.monotonic() - begun)
     assert found["examined"] == new.hosts
     # This computer may be slow, full or offline.
@@ -148,7 +148,7 @@ def test_each_planted_mistake_is_named(new: LabCluster) -> None:
     for name, mistake in MISTAKES.items():
         new.inside("b", "sh", "-ec", mistake.plant)
         try:
-            found = new.data("preflight", expect=None)["obstacles"]
+            found = new.data("check", "servers", expect=None)["obstacles"]
         finally:
             new.inside("b", "sh", "-ec", mistake.mend)
         own = (each for each in found if (each["check"], each["refuses"]) == (mistake.check, mistake.refuses))
@@ -163,7 +163,7 @@ def test_wrong_addresses_in_the_file_are_named(new: LabCluster, tmp_path: Path) 
         # One for each mistake: a folder remembers the host keys that it has seen.
         spec = new.spec.replace(f"address: {NETWORK}.12", wrong) + "ssh: {key: key}\n"
         laptop = new.without_lab(tmp_path / words, spec)
-        found = laptop.data("preflight", expect=None)
+        found = laptop.data("check", "servers", expect=None)
         assert any(words in each["what"] for each in found["obstacles"]), found
 
 

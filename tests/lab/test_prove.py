@@ -40,7 +40,7 @@ def test_what_would_fill_all_disks_gives_up(every: LabCluster, measured: Measure
 
 
 def test_every_promise_is_kept(every: LabCluster, measured: Measured) -> None:
-    done = every.holdfast("prove", "-y", "--seed", "7", "-o", "json", expect=None, timeout_s=COMMAND_S)
+    done = every.holdfast("drill", "prove", "-y", "--seed", "7", "-o", "json", expect=None, timeout_s=COMMAND_S)
     assert '"drills"' in done.stdout, done.stdout + done.stderr
     proof = json.loads(done.stdout)
     measured(f"{len(proof['drills'])} drills took (s)", proof["length_s"])

@@ -96,7 +96,7 @@ def machines(servers: LabCluster, tmp_path_factory: pytest.TempPathFactory) -> I
 
 def on(servers: LabCluster, host: str, line: str) -> str:
     """Return what a shell line prints on a host; "" when it fails, or the host does not answer."""
-    argv = [*servers.argv("exec", host, "-o", "json"), "--", "sh", "-c", line]
+    argv = [*servers.argv("host", "exec", host, "-o", "json"), "--", "sh", "-c", line]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=STEP_S, check=False)
     return "" if done.returncode else "\n".join(json.loads(done.stdout)["hosts"][0]["output"])
 
@@ -141,7 +141,7 @@ def test_apply_reboot_and_a_new_kernel(servers: LabCluster, measured: Measured) 
     # One change of kernel is enough, and each takes many minutes.
     assert on(servers, "b", f"dpkg --remove {KERNEL}")
     before = on(servers, "a", "uname -r")
-    servers.holdfast("patch", KERNEL, "-y", "--timeout", str(STEP_S), timeout_s=WHOLE_S)
+    servers.holdfast("host", "patch", KERNEL, "-y", "--timeout", str(STEP_S), timeout_s=WHOLE_S)
     wait_for_health(servers)
     measured("denials by AppArmor", int(on(servers, "a", "journalctl -q _TRANSPORT=kernel | grep DENIED | wc -l")))
     after = on(servers, "a", "uname -r")
@@ -149,7 +149,7 @@ def test_apply_reboot_and_a_new_kernel(servers: LabCluster, measured: Measured) 
         pytest.skip("all but the patch has passed: Debian has no newer kernel since its last point release")
     assert after not in ("", before)
 
-    servers.holdfast("patch", "--rollback", "-y", "--timeout", str(STEP_S), timeout_s=WHOLE_S)
+    servers.holdfast("host", "patch", "--rollback", "-y", "--timeout", str(STEP_S), timeout_s=WHOLE_S)
     wait_for_health(servers)
     assert on(servers, "a", "uname -r") == before
 

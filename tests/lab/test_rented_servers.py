@@ -99,11 +99,11 @@ def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, m
 
 def test_audit_and_prove_work_from_the_outside(shop: RentedCluster) -> None:
     shop.healthy()
-    found = shop.data("audit", expect=None)
+    found = shop.data("check", "security", expect=None)
     said = (
         each
         for each in (*found["findings"], *found["unknown"])
         if each["check"] in (ports.CHECK_NAME, tls.CHECK_NAME)
     )
     assert [each for each in said if each.get("severity") != "low"] == []
-    shop.holdfast("prove", "--only", "leader-power-off", "-y", timeout_s=400)
+    shop.holdfast("drill", "prove", "--only", "leader-power-off", "-y", timeout_s=400)

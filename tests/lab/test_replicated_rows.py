@@ -176,7 +176,7 @@ def test_an_import_keeps_the_collation_and_replaces_all_at_once(site: LabCluster
     dump = site.folder / "dump.sql"
     for table in ("people", "customers"):
         dump.write_text(DUMP.format(table=table))
-        said = site.holdfast("import", str(dump), "--app", "wiki", "--replace", "-y").stderr
+        said = site.holdfast("app", "import", str(dump), "--app", "wiki", "--replace", "-y").stderr
     assert "utf8mb4_0900_ai_ci" in said
     joined = "CREATE TABLE n (email VARCHAR(100) PRIMARY KEY); SELECT count(*) FROM n JOIN customers USING (email)"
     found = sql(site, f"SHOW TABLES; SELECT known('ANN@example.org'); {joined}; SHOW DATABASES", "app-wiki")
@@ -207,7 +207,7 @@ def test_a_release_says_how_long_a_migration_stops_all_writes(site: LabCluster, 
     big = "CREATE OR REPLACE TABLE big (id INT PRIMARY KEY, n INT, body CHAR(200), KEY (n));"
     assert sql(site, big + "INSERT INTO big SELECT seq, crc32(seq) >> 1, sha2(seq, 512) FROM seq_1_to_400000") == ""
     (site.folder / "hosted" / "changed.txt").write_text(str(time.time()))
-    done = site.holdfast("release", "app", "-y")
+    done = site.holdfast("release", "--app", "app", "-y")
     (line,) = [each for each in done.stderr.splitlines() if "all writes" in each]
     measured("the release said", line)
     assert " s for big " in line

@@ -52,15 +52,18 @@ def test_an_empty_server_takes_the_place_of_a_dead_one(cluster: LabCluster, meas
         shop.shop_calmly()
         cluster.rebuild(host)
         key = cluster.offered_key(host)
-        assert "not SHA256:other" in cluster.holdfast("replace", host, "--host-key", "SHA256:other", expect=1).stderr
-        cluster.holdfast("replace", host, "-y", "--host-key", key, timeout_s=400)
+        assert (
+            "not SHA256:other"
+            in cluster.holdfast("host", "replace", host, "--host-key", "SHA256:other", expect=1).stderr
+        )
+        cluster.holdfast("host", "replace", host, "-y", "--host-key", key, timeout_s=400)
         measured("the new server is well after (s)", cluster.ready())
         shop.shop_calmly()
     measured("longest gap between orders (s)", shop.writes_gap_s())
     shop.assert_nothing_lost()
     other = next(name for name in cluster.hosts if name != host)
     cluster.power("off", other)
-    quorum = cluster.holdfast("replace", host, "-y", expect=1).stderr
+    quorum = cluster.holdfast("host", "replace", host, "-y", expect=1).stderr
     cluster.power("on", other)
     assert f"etcd@{host}: 2 other members must be healthy" in quorum
 

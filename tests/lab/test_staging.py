@@ -118,9 +118,9 @@ def test_a_plugin_is_updated_on_staging_and_goes_live_with_one_command(
         measured("changes on the copy", changes)
         assert changes.items() >= {GREETER: False, "link": True, "pipe": True, ".envrc": True}.items()
 
-        agency.holdfast("run", "--", "sh", "-c", "cd wp-content/cache; echo old | tee page.html style.css")
+        agency.holdfast("app", "run", "--", "sh", "-c", "cd wp-content/cache; echo old | tee page.html style.css")
         agency.holdfast("staging", "promote", "-y", timeout_s=600)
-        assert agency.holdfast("run", "--", "ls", "wp-content/cache").stdout.split() == ["style.css"]
+        assert agency.holdfast("app", "run", "--", "ls", "wp-content/cache").stdout.split() == ["style.css"]
         assert (live(agency), source.read_text()) == ({True}, second)
         assert {each.name for each in (agency.folder / "site").iterdir()}.isdisjoint(("link", "pipe", ".envrc"))
         agency.holdfast("release", "rollback", "-y", timeout_s=600)

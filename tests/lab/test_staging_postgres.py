@@ -28,13 +28,15 @@ def test_the_copy_has_the_newest_rows_and_keeps_its_changes_to_itself(programs: 
     try:
         programs.holdfast("apply", "-y", timeout_s=900)
         programs.holdfast("backup", "run", "-y", timeout_s=900)
-        programs.holdfast("run", *APP, *PSQL, "DROP TABLE IF EXISTS notes; CREATE TABLE notes AS SELECT 1 AS n")
+        programs.holdfast(
+            "app", "run", *APP, *PSQL, "DROP TABLE IF EXISTS notes; CREATE TABLE notes AS SELECT 1 AS n"
+        )
         programs.holdfast("staging", "create", *APP, "-y", timeout_s=900)
         page = visit(programs, "staging.notes.example.org", "/", password(programs, "notes"))
         assert page == (200, '<a href="https://staging.notes.example.org/">')
         update = "UPDATE notes SET n = n + 1 RETURNING n"
         assert programs.holdfast("staging", "run", *APP, *PSQL, update).stdout.split() == ["2"]
-        assert programs.holdfast("run", *APP, *PSQL, "SELECT n FROM notes").stdout.split() == ["1"]
+        assert programs.holdfast("app", "run", *APP, *PSQL, "SELECT n FROM notes").stdout.split() == ["1"]
         remove(programs, *APP)
     finally:
         programs.file.write_text(before)

@@ -138,7 +138,7 @@ def test_one_command_rebuilds_a_brick(site: LabCluster) -> None:
     change(site, "rebuild", BEFORE)
     expected = listing(site, "c", COPY)
     site.inside("a", "sh", "-euc", f"cd {COPY}/rebuild; echo ruined >>longer; rm left")
-    site.holdfast("replace", "a", "--layer", "uploads", "-y")
+    site.holdfast("host", "replace", "a", "--layer", "uploads", "-y")
     assert listing(site, "a", COPY) == expected
     assert "ruined" in quarantined(site, "a")
     site.inside("a", "systemctl", "restart", SERVER_UNIT)

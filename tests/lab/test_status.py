@@ -40,7 +40,7 @@ def test_status_has_the_promised_keys(cluster: LabCluster) -> None:
     text = cluster.holdfast("status").stdout
     assert "HEALTHY" in text
     assert "\x1b" not in text
-    items = {each["name"]: each for each in cluster.data("go-live", expect=3)["items"]}
+    items = {each["name"]: each for each in cluster.data("check", "go-live", expect=3)["items"]}
     assert items["applied"]["result"] == "ok", items["applied"]
     assert "browsers do not trust" in items["certificate"]["reason"]
 
@@ -62,13 +62,13 @@ def test_the_commands_with_which_the_runbook_investigates_work(cluster: LabClust
 @pytest.mark.long
 def test_pictures_and_history(cluster: LabCluster) -> None:
     picture = cluster.folder / "picture.svg"
-    cluster.holdfast("topology", "--svg", str(picture), "--live")
+    cluster.holdfast("show", "topology", "--svg", str(picture), "--live")
     drawn = ElementTree.fromstring(picture.read_text())
     words = " ".join(drawn.itertext())
     assert all(host.address in words for host in cluster.design.spec.hosts)
     assert cluster.vip in words
-    assert "postgres" in cluster.holdfast("topology").stdout
-    runs = cluster.data("history")["runs"]
+    assert "postgres" in cluster.holdfast("show", "topology").stdout
+    runs = cluster.data("show", "history")["runs"]
     assert runs[0]["verb"] == "apply"
     assert runs[0]["result"] == "done"
 
@@ -90,7 +90,12 @@ def test_secrets_are_nowhere_to_be_seen(cluster: LabCluster, tmp_path: Path, mea
     assert len(secrets) > 10
     private = cluster.folder / ".holdfast"
     assert (private / "vault.json").stat().st_mode & 0o077 == 0
-    for verb in (("render", str(tmp_path / "plain")), ("check", "--explain"), ("plan",), ("topology",)):
+    for verb in (
+        ("show", "config", str(tmp_path / "plain")),
+        ("check", "--explain"),
+        ("plan",),
+        ("show", "topology"),
+    ):
         cluster.holdfast(*verb)
     kept = [*(private / "runs").rglob("*.json*"), *(path for path in tmp_path.rglob("*") if path.is_file())]
     for path in kept:

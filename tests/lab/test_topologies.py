@@ -100,7 +100,7 @@ def test_the_outside_reaches_public_addresses_only(played: LabCluster) -> None:
     assert "10.95." not in here
     assert "holdfast lab outside" in run_unchecked([*CLI, "plan", "--file", str(played.file)]).stderr
     # A plan would wait for a whole preflight.
-    played.holdfast("diff", expect=None)
+    played.holdfast("check", "drift", expect=None)
     assert (played.folder / ".holdfast/known_hosts.json").exists()
 
 

@@ -60,7 +60,7 @@ class Site:
     def load(self, dump: bytes, *options: str, expect: int = 0) -> str:
         (path := self.cluster.folder / "old.gz").write_bytes(gzip.compress(dump))
         return self.cluster.holdfast(
-            "import", str(path), "--app", self.till.app, "-y", *options, expect=expect
+            "app", "import", str(path), "--app", self.till.app, "-y", *options, expect=expect
         ).stderr
 
     def query(self, statement: str, host: str = "") -> str:
@@ -119,7 +119,7 @@ def test_a_trial_runs_apart_and_names_what_the_dump_lacks(site: Site) -> None:
 def test_an_export_runs_no_command_and_comes_back_unchanged(site: Site, tmp_path: Path) -> None:
     titles = "SELECT md5(title) FROM articles ORDER BY id"
     before = site.query(titles)
-    site.cluster.holdfast("export", str(tmp_path), "--app", site.till.app)
+    site.cluster.holdfast("app", "export", str(tmp_path), "--app", site.till.app)
     export = gzip.decompress((tmp_path / "database.sql.gz").read_bytes())
     site.create_database("next_hoster", export.decode())
     site.cluster.inside(site.leader, "test", "!", "-e", "/tmp/escaped")

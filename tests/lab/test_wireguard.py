@@ -158,7 +158,7 @@ def test_a_rotation_that_is_killed_goes_on_and_replaces_all_keys(cluster: LabClu
     before = private_keys(cluster)
     with nothing_but_wireguard(cluster), shopping(cluster) as customers:
         rotate_until(cluster, "b: step use the new key")
-        cluster.holdfast("rotate", "-y", timeout_s=2 * APPLY_S)
+        cluster.holdfast("secret", "rotate", "-y", timeout_s=2 * APPLY_S)
         customers.shop_calmly()
     assert before.isdisjoint(private_keys(cluster))
     known = {

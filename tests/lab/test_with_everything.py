@@ -186,13 +186,13 @@ def test_no_order_and_no_upload_is_lost_when_all_servers_lose_their_power(
 def test_an_export_is_tried_and_imported_unless_it_is_cut(cluster: LabCluster, tmp_path: Path, till: Till) -> None:
     dump, cut, app = tmp_path / "database.sql.gz", tmp_path / "cut.sql", ("--app", till.app)
     new_table(cluster, till, "exported", 1, 2)
-    cluster.holdfast("export", str(tmp_path), *app)
+    cluster.holdfast("app", "export", str(tmp_path), *app)
     new_table(cluster, till, "exported", 3)
     cut.write_bytes(gzip.decompress(dump.read_bytes()).rpartition(b"CREATE TABLE")[0])
-    assert "truncated" in cluster.holdfast("import", str(cut), *app, "--replace", "-y", expect=1).stderr
-    assert "loaded the whole dump" in cluster.holdfast("import", str(dump), *app, "--plan").stderr
+    assert "truncated" in cluster.holdfast("app", "import", str(cut), *app, "--replace", "-y", expect=1).stderr
+    assert "loaded the whole dump" in cluster.holdfast("app", "import", str(dump), *app, "--plan").stderr
     assert sql(cluster, till, "SELECT id FROM exported") == ["3"]
-    cluster.holdfast("import", str(dump), *app, "--replace", "-y")
+    cluster.holdfast("app", "import", str(dump), *app, "--replace", "-y")
     seconds_until(lambda: ids_by_member(cluster, till, "exported") == [{1, 2}] * 3)
     databases = "SELECT datname FROM pg_database" if till == POSTGRES else "SHOW DATABASES"
     assert not any(f"{till.app}-" in cluster.inside(host, *till.client, databases) for host in cluster.hosts)

@@ -76,7 +76,7 @@ def test_readers_and_editors_hardly_notice_that_a_server_dies(
     uploads: dict[str, bytes] = {}
     cut, refused = None, list[str]()
     with ThreadPoolExecutor() as threads:
-        load = threads.submit(blog.holdfast, "load", "--rate", "10", "--for", f"{LOAD_FOR_S}", "-o", "json")
+        load = threads.submit(blog.holdfast, "drill", "load", "--rate", "10", "--for", f"{LOAD_FOR_S}", "-o", "json")
         longest_s, until_s = 0.0, time.monotonic() + UPLOADS_FOR_S
         while (begun_s := time.monotonic()) < until_s:
             own = picture(len(uploads))

@@ -47,7 +47,9 @@ def vault() -> Vault:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("command", "code"), [("lab up", Exit.USAGE), ("demo", Exit.USAGE), ("lab down", Exit.OK)])
+@pytest.mark.parametrize(
+    ("command", "code"), [("lab up", Exit.USAGE), ("lab demo", Exit.USAGE), ("lab down", Exit.OK)]
+)
 def test_lab_commands_change_nothing_in_a_production_folder(production: Desk, command: str, code: Exit) -> None:
     before = production.files()
     assert production.holdfast(*command.split())[0] == code

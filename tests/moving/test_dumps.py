@@ -303,17 +303,17 @@ def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:
         (b"-- PostgreSQL database dump\n" + DONE, "has no table"),
     ):
         (desk.folder / "old.sql").write_bytes(text)
-        code, _, said = desk.holdfast("import", "old.sql")
+        code, _, said = desk.holdfast("app", "import", "old.sql")
         assert (code, why in said) == (Exit.ERROR, True), said
     (desk.folder / "old.sql").write_bytes(whole)
-    code, _, said = desk.holdfast("import", "old.sql")
+    code, _, said = desk.holdfast("app", "import", "old.sql")
     assert (code, "old.sql: 2 tables, 3 rows" in said, "no answer" in said) == (Exit.DEGRADED, True, True)
 
 
 def test_uploads_need_a_folder_that_is_kept(desk: Desk) -> None:
-    code, _, said = desk.holdfast("import", "--files", "examples")
+    code, _, said = desk.holdfast("app", "import", "--files", "examples")
     assert (code, "add `files: [uploads]` to it" in said) == (Exit.USAGE, True)
-    assert desk.holdfast("import")[0] == Exit.USAGE
+    assert desk.holdfast("app", "import")[0] == Exit.USAGE
 
 
 # Files

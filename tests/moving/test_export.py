@@ -23,10 +23,10 @@ def test_an_export_that_fails_leaves_nothing(
     a_shop(tmp_path)
     desk = Desk(tmp_path, monkeypatch, capsys)
     before = desk.files()
-    code, _, said = desk.holdfast("export", "out")
+    code, _, said = desk.holdfast("app", "export", "out")
     assert (code, "no host can provide database.sql.gz" in said) == (Exit.ERROR, True), said
     assert (desk.files() == before, (desk.folder / "out").exists()) == (True, False)
-    assert desk.holdfast("export", "examples")[0] == Exit.USAGE
+    assert desk.holdfast("app", "export", "examples")[0] == Exit.USAGE
 
 
 def test_an_export_goes_back_into_each_of_its_folders(tmp_path: Path) -> None:

@@ -167,7 +167,7 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
     old, file, site = desk.files(), desk.folder / "cluster.yaml", desk.folder / "site"
     (desk.folder / "mail.password").write_text("sesame")
     code, _, said = desk.holdfast(
-        "move", "old", "old.sql.gz", "--mail", "smtp.example", "--mail-user", "we@b.example"
+        "app", "move", "old", "old.sql.gz", "--mail", "smtp.example", "--mail-user", "we@b.example"
     )
     assert (code, "sudo holdfast lab up" in said, ".htaccess:7" in said) == (Exit.OK, True, True), said
     assert old.items() <= desk.files().items()
@@ -177,7 +177,7 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
     assert "hoster" not in (site / "wp-config.php").read_text()
     # The real servers come next; the mail service is remembered, and the lab's address is not.
     code, _, said = desk.holdfast(
-        "move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9"
+        "app", "move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9"
     )
     assert (code, "no answer" in said) == (Exit.DEGRADED, True), said
     design = open_design(file)
@@ -193,18 +193,20 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
 def test_the_old_hosters_place_for_sessions_stays_behind(desk: Desk, tmp_path: Path) -> None:
     (tmp_path / "old/.user.ini").write_text('session.save_path = "/var/cpanel/s"\nmemory_limit = 1G\n')
     (tmp_path / "old/.htaccess").write_text("  php_value error_log /home/bakery/logs/php")
-    desk.holdfast("move", "old", "old.sql.gz")
+    desk.holdfast("app", "move", "old", "old.sql.gz")
     assert (tmp_path / "site/.user.ini").read_text() == "\nmemory_limit = 1G\n"
     assert (tmp_path / "site/.htaccess").read_text() == "\n"
 
 
 @pytest.mark.slow
 def test_cron_never_runs_on_the_data_of_a_rehearsal(desk: Desk) -> None:
-    desk.holdfast("move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9", "--rehearse")
+    desk.holdfast(
+        "app", "move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9", "--rehearse"
+    )
     as_if_imported(desk)
-    desk.holdfast("move", "old", "old.sql.gz")
+    desk.holdfast("app", "move", "old", "old.sql.gz")
     assert doings(desk) == {"visitors"}
-    desk.holdfast("move", "old", "old.sql.gz", "--replace")
+    desk.holdfast("app", "move", "old", "old.sql.gz", "--replace")
     assert doings(desk) == set()
     as_if_imported(desk)
     assert doings(desk) == {"visitors", "cron"}
@@ -224,7 +226,7 @@ def test_what_cannot_be_moved_is_refused_before_anything_is_written(
 ) -> None:
     (desk.folder / name).write_bytes(text)
     before = desk.files()
-    code, _, said = desk.holdfast("move", "old", "old.sql.gz")
+    code, _, said = desk.holdfast("app", "move", "old", "old.sql.gz")
     assert (code, why in said, desk.files() == before) == (Exit.ERROR, True, True), said
 
 
@@ -239,7 +241,7 @@ def test_what_cannot_be_moved_is_refused_before_anything_is_written(
 )
 def test_a_live_move_needs_the_old_folder_and_real_servers(desk: Desk, arguments: tuple[str, ...], why: str) -> None:
     before = desk.files()
-    code, _, stderr = desk.holdfast("move", "old", *arguments)
+    code, _, stderr = desk.holdfast("app", "move", "old", *arguments)
     assert (code, why in stderr, desk.files() == before) == (Exit.USAGE, True, True), stderr
 
 
@@ -330,19 +332,19 @@ def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
 
 @pytest.mark.slow
 def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) -> None:
-    desk.holdfast("move", "old", "old.sql.gz")
+    desk.holdfast("app", "move", "old", "old.sql.gz")
     seen = [ExistingData("", ()), ExistingData("database app has 12 tables", ())]
     desk.monkeypatch.setattr("holdfast.workflows.importing._inspect_target", AsyncMock(side_effect=seen))
-    assert "received data while" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
+    assert "received data while" in desk.holdfast("app", "import", "old.sql.gz", "--replace", answer="y")[2]
 
 
 @pytest.mark.slow
 def test_an_older_folder_imports_nothing(desk: Desk) -> None:
-    desk.holdfast("move", "old", "old.sql.gz")
+    desk.holdfast("app", "move", "old", "old.sql.gz")
     desk.down.clear()
     newer = {"a": {"stamp": asdict(Stamp(9, "mark", "noon", "ann", "apply"))}}
     desk.monkeypatch.setattr("holdfast.runner.state.list_server_states", AsyncMock(return_value=newer))
-    assert "holdfast join" in desk.holdfast("import", "old.sql.gz", "--replace", "-y")[2]
+    assert "holdfast join" in desk.holdfast("app", "import", "old.sql.gz", "--replace", "-y")[2]
 
 
 def test_a_double_quoted_string_is_not_rewritten_into_code() -> None:

@@ -83,7 +83,7 @@ READERS = {
         "drill list",
         "drill load",
     ),
-    *("lab copy", "lab status", "lab shell", "lab outside", "lab heal", "lab power off", "lab power on", "lab soak"),
+    *("lab copy", "lab status", "lab shell", "lab outside", "lab heal", "lab power off", "lab power on"),
 }
 REFUSAL = "has been running|another command has changed|run holdfast apply"
 CASES = list(product(WRITERS, WRITERS, ("prompt", "lock")))

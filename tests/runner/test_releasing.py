@@ -119,11 +119,11 @@ def test_a_source_that_changes_meanwhile_is_not_released(desk: Desk, monkeypatch
 def test_a_restart_is_one_of_all_members_of_a_layer(settled: Desk) -> None:
     for machine in settled.machines.values():
         machine.restarted.clear()
-    code, shown, _ = settled.holdfast("restart", "-y")
+    code, shown, _ = settled.holdfast("app", "restart", "-y")
     assert (code, "restart app" in shown) == (Exit.OK, True)
     assert [machine.restarted for machine in settled.machines.values()] == [["app.service"]] * 3
     assert settled.holdfast("plan", "--exit-code")[0] == Exit.OK
-    code, _, said = settled.holdfast("restart", "shop", "-y")
+    code, _, said = settled.holdfast("app", "restart", "--layer", "shop", "-y")
     assert (code, "has no layer shop" in said) == (Exit.USAGE, True)
 
 
@@ -184,7 +184,7 @@ def test_an_interrupted_rollback_goes_back_one_release(settled: Desk, at: str) -
 
 
 def test_patching_despite_an_unknown_application_names_the_known_ones(desk: Desk) -> None:
-    code, _, said = desk.holdfast("patch", "--despite", "wiki")
+    code, _, said = desk.holdfast("host", "patch", "--despite", "wiki")
     assert (code, "--despite takes one of: app" in said) == (Exit.USAGE, True)
 
 

@@ -116,7 +116,7 @@ def test_a_colleague_finishes_an_interrupted_rotation_with_the_new_key_only(desk
 
     desk.monkeypatch.setattr(rotation, "_wait_until_healthy", ctrl_c_of_ann)
     stolen = recovery_key(desk)
-    code, printed, said = desk.holdfast("rotate", "-y")
+    code, printed, said = desk.holdfast("secret", "rotate", "-y")
     assert (code, "run holdfast secret rotate" in said) == (Exit.INTERRUPTED, True)
     assert "after a switchover): app, etcd, watcher\n" in printed
     key, bob = recovery_key(desk), another(desk)
@@ -124,18 +124,18 @@ def test_a_colleague_finishes_an_interrupted_rotation_with_the_new_key_only(desk
         bob.monkeypatch.setenv(KEY, tried)
         assert bob.holdfast("join")[0] == expected
     assert len(list(bob.folder.glob(".holdfast/releases/*.tar.gz"))) == 2
-    assert bob.holdfast("rotate", "-y")[0] == Exit.OK
+    assert bob.holdfast("secret", "rotate", "-y")[0] == Exit.OK
     assert recovery_key(bob) == key
     assert "rotation/" not in (bob.folder / ".holdfast/vault.json").read_text()
 
 
 def test_nothing_begins_in_a_sick_cluster_without_a_host_or_where_the_new_key_would_be_lost(desk: Desk) -> None:
     before = desk.files()
-    assert "not healthy" in desk.holdfast("rotate", "-y", "--timeout", "1")[2]
+    assert "not healthy" in desk.holdfast("secret", "rotate", "-y", "--timeout", "1")[2]
     desk.down.add("c")
-    assert "could not rejoin" in desk.holdfast("rotate", "-y")[2]
+    assert "could not rejoin" in desk.holdfast("secret", "rotate", "-y")[2]
     desk.monkeypatch.setenv(KEY, recovery_key(desk))
-    assert "--keep-recovery-key" in desk.holdfast("rotate", "-y")[2]
+    assert "--keep-recovery-key" in desk.holdfast("secret", "rotate", "-y")[2]
     assert desk.files() == before
 
 

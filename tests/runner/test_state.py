@@ -37,7 +37,9 @@ def test_a_new_computer_goes_on_with_the_recovery_key_alone(desk: Desk) -> None:
     assert bob.holdfast("join")[0] == Exit.OK
     assert bob.holdfast("plan", "--exit-code")[0] == Exit.OK
     assert bob.line() == desk.line()
-    assert [each["result"] for each in json.loads(bob.holdfast("history", "-o", "json")[1])["runs"]][-1:] == ["done"]
+    assert [each["result"] for each in json.loads(bob.holdfast("show", "history", "-o", "json")[1])["runs"]][-1:] == [
+        "done"
+    ]
     private = bob.folder / ".holdfast"
     assert all(path.stat().st_mode & 0o077 == 0 for path in private.rglob("*"))
 
@@ -79,11 +81,11 @@ def overtaken(desk: Desk, *words: str) -> None:
 
 def test_the_history_has_the_plans_of_others_and_a_stale_folder_overwrites_nothing(desk: Desk) -> None:
     overtaken(desk, "release")
-    last = json.loads(desk.holdfast("history", "-o", "json")[1])["runs"][-1]
+    last = json.loads(desk.holdfast("show", "history", "-o", "json")[1])["runs"][-1]
     assert (last["by"], last["command"], last["result"]) == ("pipeline 7", "release", "done")
-    assert "app@a" in desk.holdfast("history", last["id"])[1]
+    assert "app@a" in desk.holdfast("show", "history", last["id"])[1]
     kept = dict(desk.machines["a"].kept)
-    code, _, said = desk.holdfast("restart", "-y")
+    code, _, said = desk.holdfast("app", "restart", "-y")
     assert (code, "pipeline 7 changed the cluster" in said) == (Exit.ERROR, True)
     assert desk.machines["a"].kept == kept
 
@@ -91,7 +93,7 @@ def test_the_history_has_the_plans_of_others_and_a_stale_folder_overwrites_nothi
 def test_the_history_has_the_failures_of_others(desk: Desk) -> None:
     desk.machines["a"].unfit = desk.machines["a"].live
     overtaken(desk, "restart", "--timeout", "1")
-    last = json.loads(desk.holdfast("history", "-o", "json")[1])["runs"][-1]
+    last = json.loads(desk.holdfast("show", "history", "-o", "json")[1])["runs"][-1]
     assert (last["command"], last["result"].partition(":")[0]) == ("restart app", "failed")
 
 
@@ -213,5 +215,5 @@ def test_only_root_and_who_backs_it_up_may_read_the_state_on_a_server(desk: Desk
     assert (modes, state.FOLDER) == ({"c": 0o750}, Path(STATE_FOLDER))
     for machine in desk.machines.values():
         machine.private = False
-    assert desk.holdfast("restart", "-y")[0] == Exit.OK
+    assert desk.holdfast("app", "restart", "-y")[0] == Exit.OK
     assert {name for name, machine in desk.machines.items() if machine.private} == {"a", "b"}

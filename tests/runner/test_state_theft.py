@@ -219,7 +219,7 @@ def test_a_release_that_changed_in_the_folder_reaches_no_server(desk: Desk) -> N
     whole = path.read_bytes()
     path.write_bytes(pack_to_bytes([("vault.json", desk.folder / ".holdfast/vault.json", 0o600)]))
     desk.machines["a"].kept = {}
-    code, _, said = desk.holdfast("restart", "-y")
+    code, _, said = desk.holdfast("app", "restart", "-y")
     assert (code, "has changed since it was stored" in said) == (Exit.ERROR, True)
     assert "current" not in desk.machines["a"].kept
     path.unlink()

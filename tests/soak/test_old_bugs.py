@@ -18,7 +18,7 @@ import sys
 from pathlib import Path
 sys.path.append(sys.argv[1])
 from scripts.soak.operator import Operator
-Operator(Path("cluster.yaml"), Path("log"), None).run("render", "out")
+Operator(Path("cluster.yaml"), Path("log"), None).run("show", "config", "out")
 """
 
 

@@ -20,7 +20,6 @@ from scripts.soak.growth import Usage, find_leaks
 from scripts.soak.operator import Operator
 from scripts.soak.plan import Kind, plan_steps
 from scripts.soak.steps import STEP_ACTIONS
-from tests.support.cli import Desk
 from tests.support.project import ROOT
 
 TWO_SITES = """name: shop
@@ -55,15 +54,6 @@ def test_a_file_that_may_be_production_is_refused() -> None:
     result = subprocess.run([sys.executable, "-m", "scripts.soak"], cwd=ROOT, capture_output=True, text=True)
     assert result.returncode == Exit.USAGE
     assert "no lab copy" in result.stderr
-
-
-def test_the_former_command_names_the_script(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    options = ("--seed", "7", "--steps", "5", "--only", "restore", "--only", "power-cut", "-y")
-    code, _, stderr = Desk(tmp_path, monkeypatch, capsys).holdfast("soak", *options)
-    assert code == Exit.USAGE
-    assert "scripts.soak" in stderr
 
 
 @pytest.mark.parametrize("example", [".", "examples/wordpress", "examples/packages", "examples/standard"])

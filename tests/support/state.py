@@ -16,7 +16,7 @@ def another(desk: Desk) -> Desk:
 
 
 def recovery_key(desk: Desk) -> str:
-    code, printed, _ = desk.holdfast("state", "key")
+    code, printed, _ = desk.holdfast("secret", "recovery-key")
     assert code == Exit.OK
     return printed.strip()
 

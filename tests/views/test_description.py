@@ -200,7 +200,7 @@ def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk)
             run.write(
                 RESULT_FILES["import"], {"application": "app", "dump": {"size_bytes": size_bytes, "took_s": took_s}}
             )
-        return desk.holdfast("import", "--plan")[1]
+        return desk.holdfast("app", "import", "--plan")[1]
 
     desk.down |= set("abc")
     (desk.folder / "answers.yaml").write_text("data: 10 GB")
@@ -232,16 +232,16 @@ def test_words_of_the_cluster_file_stay_words() -> None:
 
 
 def test_a_page_fetches_nothing_and_has_the_picture_in_it(desk: Desk) -> None:
-    assert desk.holdfast("describe", "our plan.html")[0] == Exit.OK
+    assert desk.holdfast("show", "design", "our plan.html")[0] == Exit.OK
     made = (desk.folder / "our plan.html").read_text()
     assert made.count("<svg") == 1
     assert not re.findall(r'(?:src|href)="(?!data:|#)', made)
 
 
 def test_a_text_has_its_picture_beside_it_and_finds_the_answers(desk: Desk) -> None:
-    assert desk.holdfast("describe", "plan.md")[0] == Exit.OK
+    assert desk.holdfast("show", "design", "plan.md")[0] == Exit.OK
     assert "](plan.svg)" in (desk.folder / "plan.md").read_text()
     assert (desk.folder / "plan.svg").exists()
     (desk.folder / "answers.yaml").write_text("budget: 999 EUR")
-    assert "budget: 999 EUR" in " ".join(desk.holdfast("describe")[1].split())
-    assert desk.holdfast("describe", "plan.pdf")[0] == Exit.USAGE
+    assert "budget: 999 EUR" in " ".join(desk.holdfast("show", "design")[1].split())
+    assert desk.holdfast("show", "design", "plan.pdf")[0] == Exit.USAGE

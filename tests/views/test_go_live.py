@@ -175,21 +175,21 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 def only(desk: Desk, *names: str) -> tuple[int, set[str]]:
     """Run the command for some items; return its exit code and their results."""
     skipped = (f"--skip={each.name}" for each in ITEMS if each.name not in names)
-    code, printed, _ = desk.holdfast("go-live", "-o", "json", *skipped)
+    code, printed, _ = desk.holdfast("check", "go-live", "-o", "json", *skipped)
     return code, {each["result"] for each in json.loads(printed)["items"] if each["name"] in names}
 
 
 @pytest.mark.slow
 def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
     desk.down = {"c"}
-    code, printed, _ = desk.holdfast("go-live", "--skip", "certificate", "--skip", "ransomware")
+    code, printed, _ = desk.holdfast("check", "go-live", "--skip", "certificate", "--skip", "ransomware")
     assert code == Exit.DEGRADED
     assert "? unknown applied: The servers match the cluster file\n  c does not answer\n" in printed
     assert "unknown backup:" in printed, "these servers answer nonsense"
     desk.down = set("abc")
     assert only(desk, "health", "applied", "backup", "restore", "ransomware") == (Exit.UNKNOWN, {"unknown"})
     assert only(desk, "patching", "dns") == (Exit.OK, {"ok", "manual"})
-    assert desk.holdfast("go-live", "--skip", "all")[0] == Exit.USAGE
+    assert desk.holdfast("check", "go-live", "--skip", "all")[0] == Exit.USAGE
 
 
 @pytest.mark.slow

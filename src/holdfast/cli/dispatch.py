@@ -19,8 +19,8 @@ from typer.core import TyperCommand, TyperGroup
 from holdfast.cli.common import report_error
 from holdfast.cli.ownership import STATE_FOLDER
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, VERBS
-from holdfast.model.aliases import ALIASES, expand_alias
-from holdfast.model.errors import KnownError, StoppedError
+from holdfast.model.aliases import FORMER_COMMANDS, SHORTCUTS
+from holdfast.model.errors import KnownError, StoppedError, UsageError
 
 PACKAGE = "holdfast.cli"
 # Imported on demand too, because the help does not need it.
@@ -66,7 +66,9 @@ class VerbGroup(TyperGroup):
         The entries of ``commands`` cannot be run. They are stubs with only a name and a summary, for the help.
         """
         if not self.prefix:
-            args = expand_alias(args)
+            if command := FORMER_COMMANDS.get(args[0]):
+                raise UsageError(f"there is no command {args[0]}: use holdfast {command}")
+            args = [*SHORTCUTS[args[0]].split(), *args[1:]] if args[0] in SHORTCUTS else args
         name, stub, rest = super().resolve_command(ctx, args)
         return _find_verb(f"{self.prefix} {name}".strip(), rest) if stub else (name, stub, rest)
 
@@ -109,15 +111,6 @@ def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
     argument, other_args = _split_first_argument(command, args)
     if f"{verb_path} {argument}" in VERBS:
         return _find_verb(f"{verb_path} {argument}", other_args)
-    # Accept two forms from Holdfast 1.0, listed in `ALIASES`. One is a positional argument that is now an option:
-    # `release NAME` becomes `release --app NAME`. The other is a `-f` that does not mean --file: `logs -f` becomes
-    # `logs --follow`.
-    if argument is not None and (current_form := ALIASES.get(f"{verb_path} NAME")):
-        *_, option, _placeholder = current_form.split()
-        args = [option, argument, *other_args]
-    if current_form := ALIASES.get(f"{verb_path} -f"):
-        *_, long_flag = current_form.split()
-        args = list(_replace_short_flag(args, long_flag))
     return verb_path, command, args
 
 
@@ -137,22 +130,6 @@ def _split_first_argument(command: Any, args: list[str]) -> tuple[str | None, li
             last_option = f"-{arg[-1]}" if arg[1:].isalpha() else arg
             is_option_value = last_option in options_with_value
     return None, args
-
-
-def _replace_short_flag(args: list[str], flag: str) -> Iterator[str]:
-    """Yield ``args`` with ``flag`` in place of each `-f` that is not followed by the name of a cluster file."""
-    for index, arg in enumerate(args):
-        next_arg = args[index + 1] if index + 1 < len(args) else ""
-        # The value of a short option is either attached (`-fFILE`) or the next argument.
-        value = arg[2:] or next_arg
-        is_cluster_file = value == "-" or value.endswith((".yaml", ".yml"))
-        if not arg.startswith("-f") or is_cluster_file or "--" in args[:index]:
-            yield arg
-        elif arg == "-f":
-            yield flag
-        else:
-            # Split combined short options: `-fn5` becomes ``flag`` and `-n5`.
-            yield from (flag, f"-{value}")
 
 
 def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:

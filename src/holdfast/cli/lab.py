@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, Format, OutputOption, YesOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, emit
 from holdfast.design.design import to_json_data
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import cluster_text
@@ -138,17 +138,3 @@ def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
 def _join_with_verb(names: list[str]) -> str:
     """Return the names with the matching verb: "a is", or "a, b are"."""
     return f"{', '.join(names)} {'are' if len(names) > 1 else 'is'}"
-
-
-def lab_soak(
-    _steps: Annotated[str, typer.Option("--steps", help="Ignored.", hidden=True)] = "",
-    _only: Annotated[str, typer.Option("--only", help="Ignored.", hidden=True)] = "",
-    _seed: Annotated[str, typer.Option("--seed", help="Ignored.", hidden=True)] = "",
-    file: FileOption = CLUSTER_FILE,
-    yes: YesOption = False,
-) -> None:
-    """The soak test is now a script in Holdfast's repository; this command only says how to run it."""
-    raise UsageError(
-        "the soak test is now a script for developers, with the same options. In a clone of Holdfast's repository, "
-        f"run: sudo .venv/bin/python -m scripts.soak --file {file.resolve()} (see docs/how-to/soak.md)"
-    )

@@ -359,11 +359,6 @@ VERBS = {
     "lab demo": Verb(
         TRY_OUT, "Set up a lab cluster, cut the leader's power, and show what clients saw.", ("holdfast lab demo",)
     ),
-    "lab soak": Verb(
-        TRY_OUT,
-        "Obsolete: the soak test is now a script for developers.",
-        ("holdfast lab soak",),
-    ),
     "drill": Verb(TRY_OUT, "Put the cluster through failures or load, and count what clients lose."),
     "drill list": Verb(TRY_OUT, "List the drills that can run on this cluster.", ("holdfast drill list",)),
     "drill run": Verb(

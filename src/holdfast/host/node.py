@@ -21,8 +21,7 @@ ROOT = Path(__file__).parents[2]
 DEBIAN_PACKAGES = "/usr/lib/python3/dist-packages"
 # The package that has the subcommands of each component.
 SUBCOMMAND_PACKAGES = {"host": "holdfast.host"} | {name: f"{package}.service" for name, package in COMPONENTS.items()}
-# Maps the former name of a module to its current name. The operator's commands still use the former names, because
-# hosts that run version 1.0 know only those.
+# The patch settings that version 1.1 wrote name this subcommand, until the apply of an update replaces them.
 FORMER_NAMES = {"handover": "switchover"}
 
 

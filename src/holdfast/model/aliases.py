@@ -1,19 +1,15 @@
-"""Alternative spellings of commands: those of version 1.0, and names that users of other tools try first.
+"""Other names of commands: shortcuts that users of other tools try first, and the names of version 1.0.
 
-The command line accepts them without listing them. Commands that are stored in locks, tasks and the history keep the
-spelling of 1.0, so that all versions can compare them. `respell_command` translates a stored command for display.
+Locks, tasks and the history store commands under their names of 1.0, so that all versions can compare them.
 """
 
-from collections.abc import Sequence
-
-# The current spelling for each alias. Two kinds of alias are expanded by `cli/dispatch.py` instead of `expand_alias`:
-# - An alias that ends in NAME takes NAME as a positional argument; the current command takes it as an option.
-# - An alias that ends in -f uses that flag for something other than its usual meaning, --file.
-ALIASES = {
+# The command line accepts these without listing them.
+SHORTCUTS = {"deploy": "release", "rollback": "release rollback", "ssh": "host exec"}
+# The command line refuses these, and names the present command.
+FORMER_COMMANDS = {
     "audit": "check security",
     "console": "show console",
     "demo": "lab demo",
-    "deploy": "release",
     "describe": "show design",
     "diff": "check drift",
     "exec": "host exec",
@@ -29,35 +25,19 @@ ALIASES = {
     "render": "show config",
     "replace": "host replace",
     "restart": "app restart",
-    "rollback": "release rollback",
     "rotate": "secret rotate",
     "run": "app run",
     "schema": "show schema",
-    "soak": "lab soak",
-    "ssh": "host exec",
-    "state key": "secret recovery-key",
+    "state": "secret recovery-key",
     "topology": "show topology",
     "tunnel": "app tunnel",
     "version": "show version",
-    "app restart NAME": "app restart --layer NAME",
-    "release NAME": "release --app NAME",
-    "release rollback NAME": "release rollback --app NAME",
-    "logs -f": "logs --follow",
 }
-
-
-def expand_alias(args: Sequence[str]) -> list[str]:
-    """Replace an alias at the start of ``args`` with the current name. Options and arguments are left unchanged."""
-    for word_count in (1, 2):
-        alias = " ".join(args[:word_count])
-        if alias in ALIASES and not alias.endswith((" NAME", " -f")):
-            return [*ALIASES[alias].split(), *args[word_count:]]
-    return list(args)
 
 
 def respell_command(stored_command: str) -> str:
     """Return a stored command, such as ``replace b``, in the current spelling: ``host replace b``."""
-    args = expand_alias(stored_command.split(" "))
-    if args[:2] == ["app", "restart"] and args[2:]:
-        args.insert(2, "--layer")
-    return " ".join(args)
+    verb, *args = stored_command.split(" ")
+    if verb == "restart" and args:
+        args.insert(0, "--layer")
+    return " ".join(((SHORTCUTS | FORMER_COMMANDS).get(verb, verb), *args))

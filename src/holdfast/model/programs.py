@@ -85,17 +85,14 @@ def program_sources() -> Mapping[str, str]:
     return dict(sorted(sources.items()))
 
 
-def launcher_file(path: str, subcommand: str = "", *arguments: str, unit: str = "") -> File:
+def launcher_file(path: str, subcommand: str = "", *arguments: str) -> File:
     """Return an executable that runs ``holdfast-node`` with a subcommand, ``arguments``, and the caller's arguments.
 
     A launcher's path must not change, because engines and other hosts call the launcher by that path.
-
-    ``unit`` is for upgrades from version 1.0, which had a separate program at ``path``. If it is set, the launcher is
-    written only together with that unit's settings, and the unit is then restarted.
     """
     leading_argv = json.dumps([*subcommand.split(), *arguments])
     content = f"{_LAUNCHER_HEAD}main({leading_argv} + sys.argv[1:])\n"
-    return File(path, content, mode=0o755, unit=unit, effect=Effect.RESTART if unit else Effect.NONE)
+    return File(path, content, mode=0o755)
 
 
 def is_launcher(file: File) -> bool:

@@ -142,7 +142,6 @@ def test_a_server_is_drained_for_one_application_only() -> None:
         ("hosts: [a, b]", "secrets: [PORT]", "PORT is set by the layer itself; leave it out"),
         ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY is already set in `environment`"),
         (", command: miniflux,", ",", "`command` is missing; for example: command: miniflux"),
-        ("  news: {", "  rollback: {", "6:3: an application cannot be called rollback: holdfast release rollback"),
         ("  database: {}", "  postgres: {kind: database}", "kind database cannot be called postgres; choose"),
     ],
 )

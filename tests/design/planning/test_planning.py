@@ -273,7 +273,7 @@ def test_the_condition_of_object_storage_is_in_the_plan_and_the_document(desk: D
     answers = "software=Drupal", "business=news", "traffic=50 rps", "uploads=4TB", "uploads_growth=none"
     printed = desk.holdfast("init", "-astorage=S3", *(f"-a{answer}" for answer in answers))[1]
     assert "object storage 60" in printed
-    for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
+    for text in (printed, " ".join(desk.holdfast("show", "design")[1].split())):
         assert "back them up yourself" in text
     assert load(FILE).of_kind("files")
 

@@ -46,7 +46,7 @@ def test_giving_the_assumed_processor_time_changes_nothing() -> None:
 @pytest.mark.slow
 def test_the_summary_says_that_failover_depends_on_dns(desk: Desk) -> None:
     desk.holdfast("init", "-ahosting=VPS", "-aservers=3", "198.51.100.1", "198.51.100.2", "203.0.113.3")
-    desk.holdfast("describe", "design.md")
+    desk.holdfast("show", "design", "design.md")
     assert "only if you set up a DNS service" in " ".join(Path("design.md").read_text().split())
 
 

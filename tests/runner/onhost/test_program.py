@@ -12,7 +12,7 @@ from holdfast.model.parts import Program
 from holdfast.model.programs import CURRENT_VERSION, launcher_file, program_sources
 from holdfast.runner import agent
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
-from holdfast.runner.onhost import act, look, program
+from holdfast.runner.onhost import act, look
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.requests import ACT, LOOK, RETIRE
 
@@ -160,15 +160,6 @@ def test_a_failed_installation_leaves_the_old_version(link: Path) -> None:
     with pytest.raises(FileExistsError):
         act.install_program(read_ledger(), "base@a", part)
     assert (inspect(link, "one")["state"], list_versions(link)) == ("same", ["one"])
-
-
-def test_the_folders_of_loose_modules_go_with_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(program, "LIBRARY", tmp_path)
-    for name in ("holdfast/host/__pycache__/files.pyc", "dashboard/page.js"):
-        (tmp_path / name).parent.mkdir(parents=True)
-        (tmp_path / name).touch()
-    program.remove_legacy_module_folders([f"{tmp_path}/holdfast/host/files.py", f"{tmp_path}/dashboard/web.py"])
-    assert sorted(path.name for path in tmp_path.rglob("*")) == ["dashboard", "page.js"]
 
 
 @pytest.mark.parametrize("helper", [LOOK, ACT, RETIRE], ids=lambda helper: helper.name)

@@ -97,7 +97,9 @@ def move_in(site: Agency) -> str:
     servers = (f"{name}={address}" for name, address in HOSTS.items())
     old = (str(site.folder / "old"), str(site.folder / "old.sql.gz"))
     mail = ("--mail", site.mail.address, "--mail-user", USER, "--mail-sender", SENDER, "--mail-ca", "mail.crt")
-    return site.holdfast("move", *old, *servers, "--vip", VIP, "--url", URL, *mail, "-y", timeout_s=2400).stderr
+    return site.holdfast(
+        "app", "move", *old, *servers, "--vip", VIP, "--url", URL, *mail, "-y", timeout_s=2400
+    ).stderr
 
 
 @pytest.fixture(scope="session")

@@ -220,13 +220,15 @@ class LabCluster:
     def replace(self, host: str) -> str:
         """Have an empty machine take the place of one in the cluster; return what the command said."""
         self.rebuild(host)
-        return self.holdfast("replace", host, "-y", "--host-key", self.offered_key(host), timeout_s=900).stderr
+        return self.holdfast(
+            "host", "replace", host, "-y", "--host-key", self.offered_key(host), timeout_s=900
+        ).stderr
 
     def offered_key(self, host: str) -> str:
         """Return the host key that `replace` asks to have confirmed."""
         begun = time.monotonic()
         # It is rightly refused until the others have failed over.
-        while "cannot be replaced now" in (said := self.holdfast("replace", host, "-y", expect=1).stderr):
+        while "cannot be replaced now" in (said := self.holdfast("host", "replace", host, "-y", expect=1).stderr):
             assert time.monotonic() - begun < HEALTHY_WITHIN_S, said
         return str(re.findall(r"--host-key (SHA256:\S+)", said)[0])
 

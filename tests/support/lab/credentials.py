@@ -82,7 +82,7 @@ def _tries(engine: str, member: Member, parts: Collection[Part], address: str) -
 
 def rotate_until(clone: LabCluster, *signs: str) -> None:
     """Begin a rotation, and kill the command when it has said all of these, one after the other."""
-    with clone.running("rotate", "-y") as process:
+    with clone.running("secret", "rotate", "-y") as process:
         assert process.stderr
         said = [""]
         for sign in signs:

@@ -72,7 +72,7 @@ def hosted(folders: pytest.TempPathFactory, files: Mapping[str, bytes | Path] | 
         made.holdfast("apply", "-y", timeout_s=900)
         if files:
             # A lab that was kept has the release of other tests.
-            made.holdfast("release", "app", "-y")
+            made.holdfast("release", "--app", "app", "-y")
         made.ready()
         seconds_until(lambda: ask(made, "/install", b"").status == 200)
         order(made)

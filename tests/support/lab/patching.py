@@ -19,7 +19,7 @@ def set_up(shop: LabCluster) -> LabCluster:
 
 
 def patch(shop: LabCluster, *words: str, expect: int = 0) -> str:
-    done = shop.holdfast("patch", "-y", "--lists", str(shop.folder), *words, expect=expect, timeout_s=RUN_S)
+    done = shop.holdfast("host", "patch", "-y", "--lists", str(shop.folder), *words, expect=expect, timeout_s=RUN_S)
     print(done.stdout, done.stderr)
     return done.stdout + done.stderr
 

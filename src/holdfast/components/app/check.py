@@ -55,10 +55,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _check_name(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse a name that `holdfast release` would mistake for a subcommand, or that leads to duplicate user IDs."""
-    if layer.name == "rollback":
-        message = "an application cannot be called rollback: holdfast release rollback is a command"
-        yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
+    """Refuse a name that leads to duplicate user IDs."""
     for other in spec.of_kind(layer.kind):
         both_have_images = AppOptions.of(layer).image and AppOptions.of(other).image
         if other.name < layer.name and both_have_images and container_id_range(other) == container_id_range(layer):

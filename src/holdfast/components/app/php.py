@@ -93,7 +93,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     check_processes = 1 if options.health == DEFAULT_HEALTH_PATH else 4
     yield _config_file(layer, "php-fpm.conf", render_template("php-fpm.conf.j2", check_processes=check_processes))
     yield from _ini_parts(context)
-    yield programs.launcher_file(program_path(layer, "htaccess"), "app htaccess", unit=app_unit(layer))
+    yield programs.launcher_file(program_path(layer, "htaccess"), "app htaccess")
     yield programs.code_digest_file(app_unit(layer), "app htaccess")
     if shared_paths:
         yield _config_file(layer, "uploads.php", render_template("uploads.php.j2"))

@@ -104,7 +104,7 @@ def _guard_parts(context: Context) -> Iterator[Part]:
     program, settings_path = guard_command(layer)
     folder = settings_path.rpartition("/")[0]
     yield Package("python3")
-    yield launcher_file(program, "app single", unit=guard_unit)
+    yield launcher_file(program, "app single")
     yield code_digest_file(guard_unit, "app single")
     yield Directory(folder, mode=0o700)
     yield from _certificates(context.host.name, f"{folder}/tls")

@@ -52,10 +52,6 @@ from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task, until_role_left
 from holdfast.model.templates import render
 
-# The former name of the program `service/switchover.py`. It is still used, because apply also runs that program on
-# hosts that have Holdfast 1.0.
-SWITCHOVER = "handover"
-
 
 def _render(context: Context, template: str, **values: object) -> str:
     """Render a template, which can use the ``context``, and the ``names`` and ``ports`` of its layer."""
@@ -307,7 +303,7 @@ def switchover(context: Context, to_host: str) -> Task:
     """Return the task that makes ``to_host`` the writer; "" means any member that has all changes."""
     return Task(
         context.member,
-        own_names(context).tool_argv(SWITCHOVER, *((to_host,) if to_host else ())),
+        own_names(context).tool_argv("switchover", *((to_host,) if to_host else ())),
         description=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
         reason="every member has all changes, so routers need only redirect clients to the new writer",
         interruption="sessions get up to 2.5 s to finish their current work, and must then reconnect",

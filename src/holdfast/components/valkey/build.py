@@ -93,10 +93,9 @@ def empty_cache(context: Context) -> tuple[str, ...]:
 def switchover(context: Context, to_host: str) -> Task:
     """Return the task that promotes the replica on ``to_host``, or any replica, without losing a write."""
     target = (context.spec.host(to_host).address,) if to_host else ()
-    # "handover" is the command name of `service/switchover.py`.
     return Task(
         context.member,
-        (*names_of(context.layer).program("handover"), *target),
+        (*names_of(context.layer).program("switchover"), *target),
         description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
         reason="new writes pause until a replica has caught up and is promoted: nothing is lost",
         interruption="writes wait for about half a second",

@@ -11,9 +11,9 @@ from holdfast.model.debian import Debian
 from holdfast.model.history import History
 from holdfast.model.logs import LogIntakeTerms
 from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value_mark
-from holdfast.model.programs import CURRENT_VERSION, LIBRARY, NODE, code_digest_file, launcher_file
+from holdfast.model.programs import LIBRARY, NODE, code_digest_file, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program_source, read_table, render
+from holdfast.model.templates import read_table, render
 from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
 
 # Hosts send their lines to the intake, `service/intake.py`.
@@ -143,11 +143,7 @@ def history(context: Context) -> History:
     lacks. Copying them as files would duplicate lines, because hosts also send their journals to a new server.
     If the old server dies first, the new one loads the archive instead.
     """
-    # The source code of `service/upkeep.py` is passed as an argument, because the old server's host may have an older
-    # version installed. That code imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0,
-    # from the working directory `LIBRARY`. flock waits for any backfill left running by an interrupted apply.
-    environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
-    python = (*environment, "python3", "-Xutf8", "-Bs", "-c", program_source(__package__, "upkeep"))
+    # flock waits for any backfill left running by an interrupted apply.
     locked = ("runuser", "-u", NAME, "--", "flock", ARCHIVE)
     salvage = (*locked, MAINTENANCE_PROGRAM, FOLDER, LogsOptions.of(context.layer).keep.removesuffix("d"))
     return History(
@@ -155,6 +151,6 @@ def history(context: Context) -> History:
         user=NAME,
         files=("[0-9]*", "[0-9]*/*.gz"),
         lock=ARCHIVE,
-        backfill_argv=(*locked, *python, FOLDER, f"{context.host.name}:{PORT}"),
+        backfill_argv=(*locked, MAINTENANCE_PROGRAM, FOLDER, f"{context.host.name}:{PORT}"),
         salvage_argv=salvage if is_archived(context.spec) else (),
     )

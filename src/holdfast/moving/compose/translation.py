@@ -42,7 +42,7 @@ from holdfast.moving.compose.variables import (
 EXAMPLE_DOMAIN = "app.example.org"
 _MAX_LAYER_NAME_LENGTH = 20
 # Names that an application's layer cannot have. For example, a layer "db" would clash with the reference @@DB_HOST@@.
-_TAKEN_NAME = re.compile(r"(database|cache)\d*|db|rollback")
+_TAKEN_NAME = re.compile(r"(database|cache)\d*|db")
 _OWN_ADDRESS = re.compile(r"(?i)(.*(APP|BASE|EXTERNAL|PUBLIC|ROOT|SITE)_?)?URL|(\w+_)?(?<!MAIL_)(?<!SMTP_)DOMAIN")
 # The names that a secret may have without hiding a variable that the cluster provides.
 _FREE_NAME = re.compile(r"(?!(DB|DATABASE|CACHE)_|PG|HOST$|PORT$)[A-Z_][A-Z0-9_]*")

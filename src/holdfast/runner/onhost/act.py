@@ -332,7 +332,6 @@ def remove_obsolete(ledger: Ledger, paths: list[str], units: list[str]) -> None:
             ledger["files"].pop(path, None)
             emit_event(event="done", key=f"file:{path}")
     if paths or units:
-        program.remove_legacy_module_folders(paths)
         files.flush(*files.SYSTEM_FOLDERS)
         write_ledger(ledger)
         run(["systemctl", "daemon-reload"])

@@ -7,7 +7,6 @@ under a running process, and the link ``current`` switches from one complete fol
 import os
 import py_compile
 import sys
-from collections.abc import Iterable
 from pathlib import Path
 
 from holdfast.host import files
@@ -15,7 +14,6 @@ from holdfast.host.locks import is_folder_locked
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.protocol import Data
 
-LIBRARY = Path("/usr/local/lib/holdfast")
 VERSIONS = "versions"
 
 
@@ -79,12 +77,3 @@ def prune_versions(current_folder: Path, previous_name: str) -> None:
                 continue
             files.remove(folder)
             manifests.remove_manifest(folder)
-
-
-def remove_legacy_module_folders(removed_paths: Iterable[str]) -> None:
-    """Remove the folders in which Holdfast 1.0 kept Python modules, once those modules have been removed."""
-    modules = [path for path in map(Path, removed_paths) if path.suffix == ".py"]
-    folders = {folder for path in modules for folder in path.parents if LIBRARY in folder.parents}
-    for folder in sorted(folders, reverse=True):
-        files.remove(folder / "__pycache__")
-        files.remove_empty_folder(folder)

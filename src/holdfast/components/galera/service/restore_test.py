@@ -99,8 +99,7 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
 
 def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -> None:
     """Store the result of a test beside the backup. Raises HostError."""
-    # Version 1.0.0 mistakes this upload for a binlog file, and would fail without the tags "history" and "after".
-    tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
+    tags = (f"passed={'yes' if passed else 'no'}",)
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
 

@@ -125,10 +125,7 @@ def main(facts: GaleraFacts) -> None:
         facts, replace(starting_state, failed_starts=failed_starts, started_s=time.monotonic(), joiner_pid=joiner_pid)
     )
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    # The log filter may be missing. Holdfast 1.0.0 did not install it, and `restore --survivor` updates only the
-    # Python modules on a host.
-    command = (LOG_FILTER, *SERVER) if Path(LOG_FILTER).exists() else SERVER
-    argv = [*command, f"--wsrep-start-position={start_position}", *sizing_options, *options]
+    argv = [LOG_FILTER, *SERVER, f"--wsrep-start-position={start_position}", *sizing_options, *options]
     os.execv(argv[0], argv)  # noqa: S606
 
 

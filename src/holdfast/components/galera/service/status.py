@@ -4,7 +4,7 @@
   ``/serves`` does the same for either role, but never answers 200 at a standby site. While a switchover drains
   this member, all three answer 404 instead of 200.
 - ``/state`` returns this member's `MemberState` as JSON. It includes the server's configuration drift only if the
-  request has the header ``Holdfast-Drift``. A member that runs Holdfast 1.0.0 ignores that header.
+  request has the header ``Holdfast-Drift``.
 - ``/metrics`` is for Prometheus.
 """
 

@@ -112,5 +112,4 @@ def switch_to_healthy_replica(facts: MemberFacts, api: PatroniApi) -> None:
 
 
 if __name__ == "__main__":
-    # During an update, the systemd unit of Holdfast 1.0 may still be installed. Its extra argument is ignored.
-    main(*sys.argv[1:3])
+    main(*sys.argv[1:])

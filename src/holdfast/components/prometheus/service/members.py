@@ -72,6 +72,4 @@ def main(probes_path: str, textfile_path: str) -> None:
 
 
 if __name__ == "__main__":
-    # Use the last argument: during an update, the systemd unit of Holdfast 1.0 may still be installed, and it passes
-    # an extra argument before TEXTFILE.
-    main(PROBES_FILE, sys.argv[-1])
+    main(PROBES_FILE, sys.argv[1])
