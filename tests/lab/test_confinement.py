@@ -127,12 +127,14 @@ def reached_by_builds(cluster: LabCluster, *holdfast: str | Path) -> set[str]:
         "own file": "COPY own /got",
     }
     file, own_file = cluster.folder / "box/Containerfile", cluster.folder / "box/own"
+    # The old version is one program, and takes the name without an option.
+    app_words = ("app",) if len(holdfast) == 1 else ("--app", "app")
     original, reached = file.read_text(), set()
     own_file.write_text(f"{MARKER}\n")
     try:
         for name, line in attempts.items():
             file.write_text(BUILD_FILE.format(line))
-            said = run(cluster.folder, *holdfast, "release", "--app", "app", "-y", expect=1)
+            said = run(cluster.folder, *holdfast, "release", *app_words, "-y", expect=1)
             assert line in said
             if MARKER in said:
                 reached.add(name)

@@ -52,13 +52,12 @@ def _advise_against_cluster(proposal: Proposal) -> str:
     has_goal = bool(answered_keys & {"outage", "downtime", "servers", "existing"})
     if proposal.cluster and not has_goal and all(app.database is EXTERNAL for app in answers.apps):
         return f"{no_cluster}: your database remains with its provider, so a cluster would protect little."
-    candidates = []
-    for alternative in proposal.alternatives:
-        misses_stated_goal = any(key in answered_keys for key, _ in alternative.missed_goals)
-        # Holdfast's other setups are candidates only if the planned cluster was refused.
-        is_other_holdfast_setup = alternative.by_holdfast and alternative != proposal.cluster
-        if not misses_stated_goal and (proposal.refusals or not is_other_holdfast_setup):
-            candidates.append(alternative)
+    # The other alternatives are candidates only if the planned cluster was refused.
+    candidates = [
+        alternative
+        for alternative in proposal.alternatives
+        if proposal.refusals and not any(key in answered_keys for key, _ in alternative.missed_goals)
+    ]
     cheapest = min(candidates, key=lambda alternative: alternative.monthly_with_wages(prices), default=None)
     if cheapest is None or cheapest == proposal.cluster:
         return (
@@ -66,10 +65,9 @@ def _advise_against_cluster(proposal: Proposal) -> str:
             if proposal.cluster and proposal.cluster.missed_goals
             else ""
         )
-    opening = f"Take a {cheapest.name} instead" if cheapest.by_holdfast else f"{no_cluster}, or take {cheapest.name}"
     caveat = f" However, {'; '.join(dict(cheapest.missed_goals).values())}." if cheapest.missed_goals else ""
     price = prices.format_price(cheapest.monthly_price)
-    return f"{opening}: it meets the goals that you gave, for about {price} a month.{caveat}"
+    return f"Take a {cheapest.name} instead: it meets the goals that you gave, for about {price} a month.{caveat}"
 
 
 def describe_plan(proposal: Proposal) -> Iterator[str]:

@@ -6,13 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.design.planning.first_file import spec_of
+from holdfast.design.planning.prices import PRICES as PRICE_TABLE
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import interpret_answers
-from holdfast.design.planning.software import LAYOUTS, SOFTWARE
+from holdfast.design.planning.software import DATABASES, LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
 from tests.support.cli import Desk, Keyboard
 from tests.support.cluster_files import build_spec
@@ -25,9 +27,9 @@ PUBLIC = "--public 198.51.100.1 --public 198.51.100.2 --public 198.51.100.3"
 CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "agency": (Exit.OK, "25 WordPress", "floating address"),
     "bakery": (Exit.UNFIT, "you have nobody", "managed hosting for a shop"),
-    "club": (Exit.OK, "or take shared hosting"),
+    "club": (Exit.OK, "meets your goals"),
     "game": (Exit.UNFIT, "need a specialist", '"at the weekend"'),
-    "hospital": (Exit.UNFIT, "not Oracle", "Data Guard"),
+    "hospital": (Exit.UNFIT, "no engine for Oracle", "Data Guard"),
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "(off-site backups"),
     "newspaper": (Exit.OK, "DNS service with health checks"),
     "notary": (Exit.UNFIT, "needs Windows", "off-site backups"),
@@ -201,15 +203,44 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
         ("-a outage=1s", "your limit is 1 s"),
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
         ("-a uploads=19TB", "keep uploads in object storage"),
-        ("-a software=docker -a storage=folders", "containers cannot share"),
-        ("-a software=2xwordpress -a second_place=standby", "cannot isolate"),
+        ("-a software=2xwordpress -a second_place=standby", "`mutual_trust: true`"),
         ("-a traffic=250rps -a servers=3", "-a servers=any"),
-        ("-a peak=2 10.0.0.1 10.0.0.2", "needs three servers"),
+        ("-a servers=2", "until that server is back"),
+        ("-a software=django -a database=sqlite", "-a database=PostgreSQL"),
     ],
 )
 def test_what_cannot_be_had_is_refused(desk: Desk, words: str, reason: str) -> None:
     code, printed, _ = desk.holdfast("init", *words.split())
     assert (code, reason in printed, FILE.exists()) == (Exit.UNFIT, True, False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "lines"),
+    [
+        ("-a software=Gitea", ("single: true", "volumes: {/data: shared}", "kind: files")),
+        ("-a software=Ghost -a servers=1", ("/var/lib/ghost/content: shared", "engine: galera")),
+        ("-a software=Forgejo,WordPress,static", ("single: true", "files: [wp-content/uploads]")),
+        ("-a software=docker -a storage=folders", ("volumes: {/data: shared}",)),
+        ("-a software=2xwordpress -a trust=no", ("database: wordpress-2-db",)),
+        ("-a software=django -a database=sqlite -a servers=1", ("local: [uploads, data]", "backup: {}")),
+        ("-a software=Gitea -a database=sqlite -a servers=1", ("volumes: {/data: local}",)),
+    ],
+)
+def test_what_check_accepts_is_planned(desk, words, lines):
+    code, printed, said = desk.holdfast("init", *words.split())
+    assert code == Exit.OK, printed + said
+    assert [line for line in lines if line not in FILE.read_text()] == []
+    assert desk.holdfast("check")[0] == Exit.OK
+
+
+def test_every_database_engine_can_be_planned():
+    engines = {name for name, component in registry().items() if component.kind == "database"}
+    assert {database.engine for database in DATABASES} - {""} == engines
+
+
+def test_an_older_price_table_with_hosting_services_loads():
+    assert read_prices(f"{PRICE_TABLE}shared: 8\nmanaged: 2\n") == PRICES
 
 
 @pytest.mark.slow

@@ -1,6 +1,6 @@
-"""Compare ways to run the application: failures survived, cost, labour, and goals missed.
+"""Compare clusters of different sizes: failures survived, cost, labour, and goals missed.
 
-A cluster's outage times are computed by `design/failures.py`. Those of the other alternatives are rules of thumb.
+A cluster's outage times are computed by `design/failures.py`. Those of a single server are rules of thumb.
 The *entry* of a site routes visitors to its servers. It is a floating address, a load balancer, or DNS failover.
 """
 
@@ -11,7 +11,7 @@ from math import ceil, isinf
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Failure, cost_of
-from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Origin, SecondPlace, Staff
+from holdfast.design.planning.answers import Answers, Hosting, Loss, Origin, SecondPlace, Staff
 from holdfast.design.planning.first_file import (
     LAB_VIP,
     MIN_SERVERS,
@@ -53,15 +53,14 @@ MANUAL_RESPONSE_S = {
     Staff.PART_TIME: 12 * HOUR_S,
     Staff.NOBODY: DAY_S,
 }
-# The outage after a server fails: at a web hosting company, in managed cloud hosting, and with failover by DNS.
-WEB_HOST_OUTAGE_S, MANAGED_OUTAGE_S, DNS_OUTAGE_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
+# The outage after a server fails, with failover by DNS.
+DNS_OUTAGE_S = 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_S_PER_GB = 2 * HOUR_S, 40.0
 # Migrating an existing website by replication pauses writes for LIVE_MOVE_S. A migration by dump closes the website
 # for the time of the import, plus DNS_SWITCH_S.
 LIVE_MOVE_S, DNS_SWITCH_S = 10.0, 15 * MINUTE_S
-# The limits of shared hosting for one website, and the largest disk of a VPS.
-SHARED_PROCESSORS, SHARED_GB, MAX_VPS_DISK_GB = 2, 50, 600
+MAX_VPS_DISK_GB = 600
 # Each application server gets at most this many processors, so that its failure removes little capacity.
 MAX_APP_PROCESSORS = 16
 MAX_APP_SERVERS = 24
@@ -90,6 +89,8 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
         outage_s = _longest_outage_s(answers, design.at_main_site())
         if main_site.promises.durability is not Durability.PERFORMANCE and len(main_site.hosts_of("database")) != 1:
             data_loss = Loss.NEVER
+        if answers.has_sqlite:
+            data_loss = Loss.HOUR
     elif standby_sites:
         outage_s = response_s
     else:
@@ -116,7 +117,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     # every three applications.
     server_hours = ceil(sum(size.count for size in sizes) / 2)
     labour_hours = 2 + int(has_failover) + server_hours + 3 * len(standby_sites) + answers.app_count // 3
-    alternative = Alternative(name, sizes, costs, outage_s, downtime_s, data_loss, labour_hours, by_holdfast=True)
+    alternative = Alternative(name, sizes, costs, outage_s, downtime_s, data_loss, labour_hours)
     return replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
 
 
@@ -177,40 +178,6 @@ def _host_duties(spec: Spec) -> list[Duties]:
     return [frozenset(kind for kind, hosts in hosts_by_kind.items() if host.name in hosts) for host in spec.hosts]
 
 
-def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternative]:
-    """Yield the hosted alternatives that do not use Holdfast, if a server class is large enough for them."""
-    load, has_database = estimate_load(answers), bool(answers.databases)
-    rented_answers = replace(answers, existing=0, hosting=Hosting.RENTED)
-    sizes = size_servers(answers, prices, [frozenset({"app", "files", "database"})], hosts_down=0)
-    if answers.fits_web_host and sizes:
-        name = "managed hosting"
-        costs = _monthly_costs(rented_answers, prices, sizes, entry_count=0, managed_factor=prices.managed)
-        is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
-        if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
-            name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
-        downtime_s = (
-            FAILURES_PER_YEAR * WEB_HOST_OUTAGE_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
-        )
-        labour_hours = 1 + answers.app_count // 4
-        alternative = Alternative(name, sizes, costs, WEB_HOST_OUTAGE_S, downtime_s, Loss.DAY, labour_hours)
-        yield replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
-    hosts = [frozenset({"app", "files"})] * app_server_count(answers)
-    if has_database:
-        hosts += [frozenset({"database", "backup"})] * 2
-    if sizes := size_servers(answers, prices, hosts, hosts_down=1):
-        cloud_answers = replace(answers, existing=0) if answers.hosting is Hosting.HYPERSCALER else rented_answers
-        name = "managed cloud hosting"
-        costs = _monthly_costs(cloud_answers, prices, sizes, entry_count=1, managed_factor=prices.managed)
-        downtime_s = (
-            FAILURES_PER_YEAR * MANAGED_OUTAGE_S
-            + UPDATES_PER_YEAR * MINUTE_S
-            + SITE_DOWNTIME_S[cloud_answers.hosting]
-        )
-        labour_hours = 3 + answers.app_count // 2
-        alternative = Alternative(name, sizes, costs, MANAGED_OUTAGE_S, downtime_s, Loss.NEVER, labour_hours)
-        yield replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
-
-
 def app_server_count(answers: Answers) -> int:
     """Return how many dedicated servers the applications need, including one spare."""
     return min(ceil(processors_needed(answers, estimate_load(answers)) / MAX_APP_PROCESSORS), MAX_APP_SERVERS) + 1
@@ -225,13 +192,10 @@ def minimum_price(answers: Answers, prices: Prices) -> int:
     return sum(price for item, price in costs if item in ("servers", "disks"))
 
 
-def _monthly_costs(
-    answers: Answers, prices: Prices, sizes: Sequence[ServerGroup], entry_count: int, managed_factor: float = 1
-) -> Costs:
+def _monthly_costs(answers: Answers, prices: Prices, sizes: Sequence[ServerGroup], entry_count: int) -> Costs:
     """Return the monthly price of each item.
 
-    ``entry_count`` is the number of sites that need a floating address or a load balancer. ``managed_factor``
-    multiplies the prices of servers and disks that a provider manages.
+    ``entry_count`` is the number of sites that need a floating address or a load balancer.
     """
     hosting, is_self_hosted = answers.hosting, answers.hosting is Hosting.OWN
     provider_factors = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}
@@ -259,8 +223,8 @@ def _monthly_costs(
     off_site_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     price_per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
-        "servers": managed_factor * sum(rents) * (prices.own if is_self_hosted else 1),
-        "disks": managed_factor * sum(size.need.disk_gb for size in servers_needing_disks) * price_per_gb,
+        "servers": sum(rents) * (prices.own if is_self_hosted else 1),
+        "disks": sum(size.need.disk_gb for size in servers_needing_disks) * price_per_gb,
         entry: 0 if is_self_hosted else entry_count * entry_price,
         "object storage": load.bucket_gb * prices.bucket_gb,
         "off-site backups": 0 if answers.second_place is SecondPlace.NONE else off_site_gb * prices.storage_gb,
@@ -277,7 +241,7 @@ def _missed_goals(alternative: Alternative, answers: Answers, prices: Prices) ->
         limit_name = "your limit" if "outage" in answers.texts else "the assumed limit"
         limit = f"{limit_name} is {format_rough_duration(answers.outage_s)}"
         yield "outage", f"a dead server interrupts the service {duration}, and {limit}"
-    move_s = move_outage_s(answers) if alternative.by_holdfast or not answers.fits_web_host else 0
+    move_s = move_outage_s(answers)
     if (downtime_s := alternative.downtime_s + move_s) > answers.downtime_s:
         downtime, limit = format_rough_duration(downtime_s), format_rough_duration(answers.downtime_s)
         period = "in the year of the move" if move_s > LIVE_MOVE_S else "a year"
@@ -290,8 +254,6 @@ def _missed_goals(alternative: Alternative, answers: Answers, prices: Prices) ->
         )
     if answers.second_place is SecondPlace.STANDBY and not any("standby" in size.role for size in alternative.sizes):
         yield "second_place", "it has no second site that can take over"
-    if answers.hosting is Hosting.OWN and not alternative.by_holdfast:
-        yield "hosting", "it does not run on your own servers"
     if (budget := answers.budget) and alternative.monthly_price > prices.convert(budget):
         price, budget_text = prices.format_price(alternative.monthly_price), prices.format_with_conversion(budget)
         yield "budget", f"it costs about {price} a month, and your budget is {budget_text}"

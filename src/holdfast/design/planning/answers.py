@@ -15,6 +15,7 @@ from holdfast.design.planning.software import (
     EXTENSIONS,
     LAYOUTS,
     MYSQL,
+    SQLITE,
     Database,
     FolderLayout,
     Software,
@@ -137,6 +138,11 @@ class App:
         """The application's folder layout; the default layout for an unknown product."""
         return LAYOUTS.get(self.name, FolderLayout())
 
+    @property
+    def has_sqlite(self) -> bool:
+        """Whether the application keeps its data in SQLite, and so runs on one host with local folders."""
+        return self.database is SQLITE
+
     def __str__(self) -> str:
         return f"{self.count} {self.name}" if self.count > 1 else self.name
 
@@ -197,7 +203,7 @@ class Answers:
         descriptions = []
         for app in self.apps:
             name = str(app).replace("other", "unnamed software")
-            descriptions.append(f"{name} with {app.database}" if app.database.engine else name)
+            descriptions.append(f"{name} with {app.database}" if app.database.engine or app.has_sqlite else name)
         return ", ".join(descriptions)
 
     def caches(self, app: App) -> list[str]:
@@ -223,6 +229,11 @@ class Answers:
     def databases(self) -> tuple[Database, ...]:
         """The distinct databases that run in the cluster."""
         return tuple(dict.fromkeys(app.database for app in self.apps if app.database.engine))
+
+    @property
+    def has_sqlite(self) -> bool:
+        """Whether any application uses SQLite."""
+        return any(app.has_sqlite for app in self.apps)
 
     @property
     def mysql_app_count(self) -> int:
@@ -270,4 +281,4 @@ class Answers:
     @property
     def has_data(self) -> bool:
         """Whether the servers store any data that could be lost."""
-        return bool(self.databases) or self.has_uploads
+        return bool(self.databases) or self.has_sqlite or self.has_uploads

@@ -150,10 +150,12 @@ def first_file(
         apps=apps,
         database_by_app=database_by_app,
         databases=databases,
+        folders={name: _list_data_folders(app, answers) for name, app in apps.items()},
         caches=sorted({cache for app in answers.apps for cache in answers.caches(app)}),
         layers=layers,
         edge_options=edge_options,
         on={kind: f"hosts: [{', '.join(hosts)}]" if hosts else "" for kind, hosts in placement.items()},
+        app_host=next(iter(placement["app"] or servers.hosts)),
         backup_hosts=backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
         connections=min(connections_needed(answers), MAX_PLANNED_CONNECTIONS),
@@ -164,6 +166,22 @@ def first_file(
         needs_second_copy=answers.loss is Loss.NEVER and len(servers.hosts) > 1,
     )
     return _resolve_layer_clashes(text) if answers.app_count > 1 else text
+
+
+def _list_data_folders(app: App, answers: Answers) -> list[str]:
+    """Return the folders that an application writes to; for an image, their paths in the container."""
+    sample = app.software.sample
+    # A static site has uploads only if they cannot belong to another application.
+    has_uploads = answers.has_uploads and (
+        sample != "static" or {app.software} == {other.software for other in answers.apps}
+    )
+    uploads = {"wordpress": "wp-content/uploads", "static": "public/uploads", "container": "/data"}.get(
+        sample, "uploads"
+    )
+    folders = (app.layout.folders or uploads).split(", ") if has_uploads else []
+    if app.has_sqlite and sample == "container":
+        return folders or [uploads]
+    return list(dict.fromkeys((*folders, "data"))) if app.has_sqlite else folders
 
 
 def _name_database_layers(answers: Answers, apps: Mapping[str, App]) -> dict[str, str]:

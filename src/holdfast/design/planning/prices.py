@@ -20,7 +20,9 @@ PRICES_FILE = "prices.yaml"
 # The text of the built-in price table.
 PRICES = render(__package__, "prices.yaml.j2")
 # Entries that a table may omit; they default to the built-in prices.
-_OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
+_OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "bucket_gb", "digitalocean"}
+# Tables from before version 2.0 also have these prices of hosting services.
+_UNUSED = ("shared", "managed")
 _AMBIGUOUS_PRICE_HINT = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
@@ -47,12 +49,10 @@ class Prices(Section):
     local_disk_gb: Price
     own_disk_gb: Price
     dedicated: Price
-    shared: Price
     bucket_gb: Price
     digitalocean: Price
     own: Price
     hyperscaler: Price
-    managed: Price
     hour: Price
 
     def format_price(self, price: float) -> str:
@@ -76,7 +76,8 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         raise SpecError(syntax_errors or [LocatedError(file, 1, 1, "this file contains no prices", "remove it")])
     known_keys = frozenset((*Prices.model_fields, *ServerClass.model_fields))
     defaults = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
-    prices, field_errors = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
+    entries = {key: value for key, value in yamltext.to_plain_data(root).items() if key not in _UNUSED}
+    prices, field_errors = validate(Prices, defaults | entries, (), lambda _: known_keys, {})
     errors = [*locate_problems(text, file, field_errors)]
     for line_number, line in enumerate(text.splitlines(), start=1):
         # Reject a price such as 1.200. YAML reads it as 1.2, but in many countries it means 1200.

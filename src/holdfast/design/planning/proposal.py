@@ -50,14 +50,13 @@ class ServerGroup:
 
 @dataclass(frozen=True, slots=True)
 class Alternative:
-    """One way to run the application.
+    """One way to run the application: a single server, or a cluster of some size.
 
     - ``sizes``: the servers that are needed, in groups of the same size.
     - ``outage_s``: the outage after one server fails; infinite if it lasts until that server is back.
     - ``downtime_s``: the total downtime in a typical year, including outages of the whole site.
     - ``data_loss``: how much data a server's failure may destroy; None if it destroys all data.
     - ``labour_hours``: the hours of work per month.
-    - ``by_holdfast``: whether Holdfast manages the servers, rather than a hosting company.
     - ``missed_goals``: the goals that are not met, as (question key, reason).
     """
 
@@ -68,7 +67,6 @@ class Alternative:
     downtime_s: float
     data_loss: Loss | None
     labour_hours: int
-    by_holdfast: bool = False
     missed_goals: tuple[tuple[str, str], ...] = ()
 
     @property

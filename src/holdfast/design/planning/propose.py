@@ -1,15 +1,16 @@
 """Make a proposal from the answers, either for a new cluster or for an existing cluster file."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 
 from holdfast.design.design import Design
+from holdfast.design.errors import SpecError
 from holdfast.design.planning import verdict
 from holdfast.design.planning.alternatives import (
     MAX_APP_PROCESSORS,
     app_server_count,
     cluster_alternative,
-    hosted_alternatives,
     sketch_design,
 )
 from holdfast.design.planning.answers import Answers, Loss, SecondPlace
@@ -19,9 +20,10 @@ from holdfast.design.planning.first_file import (
     Servers,
     first_file,
     lab_servers,
+    spec_of,
 )
 from holdfast.design.planning.prices import Prices
-from holdfast.design.planning.proposal import Alternative, Proposal
+from holdfast.design.planning.proposal import Alternative, Proposal, Refusal
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import estimate_load, processors_needed
 
@@ -34,7 +36,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
     """
     if servers:
         answers = interpret_answers({"servers": str(len(servers.hosts)), **answers.texts})
-    if refusals := tuple(verdict.deal_breakers(answers, prices)):
+    if refusals := tuple(verdict.deal_breakers(answers, prices)) or tuple(_ask_check(answers)):
         return Proposal(answers, prices, estimate_load(answers), refusals=refusals), ""
     if servers:
         servers.check_against(answers)
@@ -44,6 +46,18 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
     if proposal.refusals or not proposal.cluster:
         return proposal, ""
     return proposal, first_file(name, servers, answers, proposal.cluster.sizes)
+
+
+def _ask_check(answers: Answers) -> Iterator[Refusal]:
+    """Yield a refusal for each error that `holdfast check` would find in a file for these answers."""
+    count = answers.servers or MIN_SERVERS
+    servers = lab_servers(count, count if answers.second_place is SecondPlace.STANDBY else 0)
+    try:
+        spec_of(first_file("plan", servers, answers))
+    except SpecError as error:
+        for problem in error.problems:
+            advice = f"In a cluster file of your own, {problem.hint}. Or change `-a software=…` or other answers."
+            yield Refusal("software", problem.message, advice if problem.hint else "")
 
 
 def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
@@ -77,9 +91,11 @@ def _list_candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers
             standby_counts = [1, min(count, MIN_SERVERS), count]
         for standby in standby_counts:
             servers = lab_servers(count, standby)
-            if alternative := cluster_alternative(answers, prices, sketch_design(answers, servers)):
-                yield servers, alternative
-                break
+            # `holdfast check` may refuse this number of servers.
+            with suppress(SpecError):
+                if alternative := cluster_alternative(answers, prices, sketch_design(answers, servers)):
+                    yield servers, alternative
+                    break
 
 
 def _choose_servers(answers: Answers, prices: Prices) -> Servers:
@@ -116,11 +132,7 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
 def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Proposal:
     planned_cluster = cluster_alternative(answers, prices, design)
     clusters = (alternative for _, alternative in _list_candidates(answers, prices))
-    by_name = {
-        alternative.name: alternative
-        for alternative in (*hosted_alternatives(answers, prices), *clusters, planned_cluster)
-        if alternative
-    }
+    by_name = {alternative.name: alternative for alternative in (*clusters, planned_cluster) if alternative}
     alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly_price))
     proposal = Proposal(answers, prices, estimate_load(answers), planned_cluster, alternatives)
     return replace(proposal, refusals=tuple(verdict.missed_goals(proposal)))

@@ -170,13 +170,13 @@ def _mark_unused_answers(answers: Answers) -> Answers:
         answers = replace(answers, peak_traffic=None)
     if Extra.QUEUE in answers.extras and all(app.software.has_fixed_needs for app in apps):
         unused.append(("extras", "queue, which these applications do not need"))
-    only_containers = all(app.software is software.CONTAINER for app in apps)
+    only_containers = all(app.software.sample == "container" for app in apps)
     if Extra.STAGING in answers.extras and (only_containers or answers.second_place is SecondPlace.STANDBY):
         unused.append(("extras", "staging, which does not work with two sites or containers: use a lab instead"))
         answers = replace(
             answers, extras=tuple(extra for extra in answers.extras if extra != Extra.STAGING) or (Extra.NONE,)
         )
-    if not answers.databases:
+    if not (answers.databases or answers.has_sqlite):
         unused += [(key, texts[key]) for key in ("data", "data_growth") if key in texts]
         answers = replace(answers, data_gb=0.0, data_growth_gb=0.0)
     return replace(answers, unused_parts=tuple(unused))
@@ -249,8 +249,8 @@ def is_relevant(answers: Answers, key: str) -> bool:
     return {
         "database": not all(app.software.has_fixed_needs for app in answers.apps),
         "trust": answers.mysql_app_count > 1,
-        "data": bool(answers.databases),
-        "data_growth": bool(answers.databases),
+        "data": bool(answers.databases) or answers.has_sqlite,
+        "data_growth": bool(answers.databases) or answers.has_sqlite,
         "uploads_growth": answers.uploads_gb > 0,
         "storage": answers.uploads_gb > 0,
         "origin": bool(answers.databases),

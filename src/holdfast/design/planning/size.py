@@ -57,10 +57,13 @@ def estimate_load(answers: Answers) -> Load:
     requests_per_day = busy_hour_requests / BUSY_HOUR_SHARE * growth
     log_lines = (requests_per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
+    data_gb = answers.data_gb + years * answers.data_growth_gb
+    # Without a database layer, the data is in files of SQLite.
+    sqlite_gb = 0 if answers.databases else data_gb
     return Load(
         planned_per_s=usual_per_s * answers.peak * growth * (1 - answers.cdn_share),
-        data_gb=answers.data_gb + years * answers.data_growth_gb,
-        uploads_gb=uploads_gb * answers.uploads_share_on_disk,
+        data_gb=data_gb - sqlite_gb,
+        uploads_gb=uploads_gb * answers.uploads_share_on_disk + sqlite_gb,
         bucket_gb=uploads_gb if answers.storage is Storage.BUCKET else 0,
         logs_gb=_round_up(log_lines * LINE_GB, MIN_LOGS_GB),
     )

@@ -26,7 +26,7 @@ class Database:
 DEFAULT_DATABASE = Database("PostgreSQL", engine="postgres", connections=200, dump_s_per_gb=400)
 MYSQL = Database("MySQL", engine="galera", connections=500, dump_s_per_gb=830)
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
-SQLITE = Database("SQLite", alternative_protection="continuous off-site backups, such as Litestream's, on one server")
+SQLITE = Database("SQLite")
 # DATABASES and SOFTWARE are menus (see `choices.Menu`). Each value has the form "description: alias, alias".
 # Both parts are optional. The user can select a choice by any of its aliases.
 DATABASES = {
@@ -34,7 +34,7 @@ DATABASES = {
     MYSQL: "also: MariaDB, Percona",
     NO_DATABASE: ": no, no database",
     EXTERNAL: "somebody else runs it, now and in future: RDS, Supabase, Neon, PlanetScale",
-    SQLITE: "",
+    SQLITE: "stays on one server, with backups",
     Database("SQL Server", alternative_protection="log shipping or an Always On availability group"): "also: MSSQL",
     Database("Oracle", alternative_protection="Oracle Data Guard"): "",
     Database("MongoDB", alternative_protection="a replica set or a managed service"): "",
@@ -55,6 +55,7 @@ class Software:
     - ``sample``: the name of the sample application that a new cluster runs until the user deploys the real one.
     - ``database``: the default database.
     - ``worker_gb``: the memory of one process.
+    - ``is_single``: whether only one instance may run at a time.
     - ``unsupported_reason``: why Holdfast cannot run the software; "" if it can. ``{}`` is replaced by its name.
     - ``advice``: what to do instead, if Holdfast cannot run the software.
     """
@@ -64,6 +65,7 @@ class Software:
     sample: str = "python"
     database: Database = DEFAULT_DATABASE
     worker_gb: float = 0.5
+    is_single: bool = False
     advice: str = ""
     unsupported_reason: str = ""
 
@@ -119,16 +121,15 @@ SOFTWARE = {
         advice="You need no servers for it. Export your data regularly, and keep the domain in your own name.",
     ): "a service that you subscribe to: Shopify, Wix, Squarespace, WordPress.com",
     Software(
-        "appliance",
-        unsupported_reason="your software ({}) runs as a single instance, or brings its own database and services",
-        advice="Use its vendor's hosted version, or install it as documented, on one server with off-site backups.",
-    ): "single instance only, or installs its own services: GitLab, Ghost, Jenkins, Discourse, Gitea, Forgejo",
+        "appliance", page_ms=100, sample="container", worker_gb=1.0, is_single=True
+    ): "an image that runs as a single instance: GitLab, Jenkins, Discourse, Gitea, Forgejo",
+    Software("Ghost", sample="container", database=MYSQL, is_single=True): "",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class FolderLayout:
-    """A PHP product's writable folders, cron job and document root."""
+    """A product's writable folders, and for PHP its cron job and document root."""
 
     folders: str = ""
     cron: str = ""
@@ -137,6 +138,11 @@ class FolderLayout:
 
 # The layout of each product, by the name under which the user selects it in SOFTWARE.
 LAYOUTS = {
+    **dict.fromkeys(("appliance", "Gitea", "Forgejo"), FolderLayout("/data")),
+    "Discourse": FolderLayout("/shared"),
+    "Ghost": FolderLayout("/var/lib/ghost/content"),
+    "GitLab": FolderLayout("/var/opt/gitlab"),
+    "Jenkins": FolderLayout("/var/jenkins_home"),
     "Laravel": FolderLayout("storage", "php artisan schedule:run"),
     "Drupal": FolderLayout("web/sites/default/files, private", "vendor/bin/drush cron", root="web"),
     "Joomla": FolderLayout("public/images, cache, logs, tmp", "php public/cli/joomla.php scheduler:run --all"),

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from holdfast.design.planning import software
 from holdfast.design.planning.alternatives import minimum_price
 from holdfast.design.planning.answers import Answers, Hosting, Origin, SecondPlace, Staff
 from holdfast.design.planning.prices import Prices
@@ -22,15 +21,14 @@ MAX_APPS = 60
 def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     """Yield the refusals that rule out every cluster, regardless of the answers to later questions.
 
+    These are the reasons that no cluster file can express. For all others, `propose.py` asks the code of `check`.
+
     In the text of a reason, "it" means Holdfast. The option ``-a KEY=VALUE`` of `holdfast init` changes an answer.
     """
     yield from _refuse_unsupported_software(answers)
     hosting_advice = "Use a managed platform, or the vendor's hosted version."
     if answers.fits_web_host:
         hosting_advice = "Use shared hosting for a small site, or managed hosting for a shop or a busy site."
-    if answers.extra_mysql_layers and answers.second_place is SecondPlace.STANDBY:
-        advice = "Let the applications share MySQL (`-a trust=yes`), or give each of them a cluster of its own."
-        yield Refusal("trust", "it cannot isolate applications with MySQL if there is a second site", advice)
     if answers.staff is Staff.NOBODY:
         reason = "somebody must read alerts and replace dead servers, and you have nobody"
         yield Refusal("staff", reason, f"{hosting_advice} Or hire an agency (`-a staff=agency`).")
@@ -40,12 +38,6 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     elif answers.budget and prices.convert(answers.budget) < (min_price := minimum_price(answers, prices)):
         reason = f"even one small server costs about {prices.format_price(min_price)} a month, and your budget is "
         yield Refusal("budget", reason + prices.format_with_conversion(answers.budget), hosting_advice)
-    if answers.has_uploads and all(app.software is software.CONTAINER for app in answers.apps):
-        advice = "Keep uploads in object storage (`-a storage=S3`), or run the application without a container."
-        yield Refusal("storage", "containers cannot share a folder of uploads", advice)
-    if answers.servers == 2:
-        reason = "automatic failover needs three servers: two cannot tell which of them is cut off"
-        yield Refusal("servers", reason, "Use three servers (`-a servers=3`), or one (`-a servers=1`).")
 
 
 def _refuse_unsupported_software(answers: Answers) -> Iterator[Refusal]:
@@ -57,7 +49,7 @@ def _refuse_unsupported_software(answers: Answers) -> Iterator[Refusal]:
         yield Refusal("software", f"it plans at most {MAX_APPS} applications for one cluster", advice)
     for database in dict.fromkeys(app.database for app in answers.apps if not app.software.unsupported_reason):
         if database.alternative_protection:
-            reason = f"it runs {software.DEFAULT_DATABASE} and {software.MYSQL}, not {database}"
+            reason = f"it has no engine for {database}"
             advice = f"Migrate first, or keep your database and protect it with {database.alternative_protection}."
             yield Refusal("database", reason, advice)
 
@@ -96,6 +88,8 @@ def _suggest_changes(key: str, proposal: Proposal) -> Iterator[str]:
     answers = proposal.answers
     if answers.servers:
         yield "Or let Holdfast choose the number of servers (`-a servers=any`)."
+    if key in ("outage", "loss") and answers.has_sqlite:
+        yield "Or replace SQLite, which stays on one server (`-a database=PostgreSQL`)."
     if key == "downtime" and answers.origin is Origin.HOSTED:
         yield "Or get root access to the old server, and import the site while it runs (`-a origin=server`)."
     if key == "downtime" and answers.second_place is not SecondPlace.STANDBY:
