@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from holdfast.components import registry
-from holdfast.model.diagnosis import Diagnosis
+from holdfast.model.diagnosis import Verdict
 from holdfast.model.logs import LogLine
 from holdfast.runner.diagnosis import diagnose
 
@@ -13,7 +13,7 @@ BEGUN = datetime(2026, 12, 23, 20, 18, 30, tzinfo=UTC)
 SYMPTOMS = [symptom for engine in registry().values() for symptom in engine.diagnostics.symptoms]
 
 
-def told_by(found: list[LogLine], near: datetime = BEGUN) -> Diagnosis:
+def told_by(found: list[LogLine], near: datetime = BEGUN) -> Verdict:
     return diagnose(found, SYMPTOMS, near)
 
 
@@ -88,21 +88,19 @@ FROZEN = lines(
     ],
 )
 def test_an_outage_is_told_by_where_it_began(found: list[LogLine], first: str) -> None:
-    told = told_by(found).first_cause
+    told = told_by(found).cause
     assert told
-    assert told.description.startswith(first)
+    assert told.summary.startswith(first)
 
 
 def test_what_followed_and_what_customers_noticed_is_told_apart() -> None:
     told = told_by(POWER_CUT)
-    assert told.other_failures == ()
-    assert [each.description for each in told.consequences] == [
+    assert told.of_kind("failure") == []
+    assert [each.summary for each in told.of_kind("consequence")] == [
         "applications on b could not reach a writable database",
         "c leads the database",
     ]
-    assert [(each.description, each.count) for each in told.customer_effects] == [
-        ("requests that failed with 503", 2)
-    ]
+    assert [(each.summary, each.count) for each in told.of_kind("noticed")] == [("requests that failed with 503", 2)]
 
 
 def test_a_full_disk_is_blamed_only_on_its_own_host() -> None:
@@ -115,10 +113,8 @@ def test_a_full_disk_is_blamed_only_on_its_own_host() -> None:
             "3 c holdfast-patch waiting for base@b: the disk of / is full: 1 MB left",
         )
     )
-    events = (diagnosis.first_cause, *diagnosis.other_failures)
-    assert [event.description for event in events if event and "is full" in event.description] == [
-        "the disk of b is full"
-    ]
+    events = (diagnosis.cause, *diagnosis.of_kind("failure"))
+    assert [event.summary for event in events if event and "is full" in event.summary] == ["the disk of b is full"]
 
 
 def test_nothing_is_told_of_a_cluster_that_is_well() -> None:
@@ -129,20 +125,20 @@ def test_nothing_is_told_of_a_cluster_that_is_well() -> None:
         "3 c systemd-journald Journal stopped",
         "3.2 c systemd-journald Journal started",
     )
-    assert told_by(well).first_cause is None
+    assert told_by(well).cause is None
 
 
 def test_of_several_outages_the_nearest_is_told() -> None:
     earlier = lines("-600 b app app.service: Main process exited, code=killed, status=9/KILL")
     for near, host in ((BEGUN, "c"), (BEGUN - timedelta(seconds=500), "b")):
-        told = told_by([*earlier, *CUT_OFF], near).first_cause
+        told = told_by([*earlier, *CUT_OFF], near).cause
         assert told
-        assert told.host == host
+        assert told.hosts == (host,)
 
 
 def test_the_first_boot_of_a_server_is_no_outage() -> None:
     first = lines("0 a systemd-journald Journal started", "30 a app INFO fine")
-    assert told_by(first).first_cause is None
+    assert told_by(first).cause is None
 
 
 def test_a_second_failure_soon_after_the_first_is_one_of_its_own() -> None:
@@ -150,5 +146,5 @@ def test_a_second_failure_soon_after_the_first_is_one_of_its_own() -> None:
     both = lines(f"0 a app {killed}", "2 a haproxy backend here_app has no server available!", f"25 c app {killed}")
     for near_s, host in ((1, "a"), (24, "c")):
         told = told_by(both, BEGUN + timedelta(seconds=near_s))
-        assert told.first_cause
-        assert (told.first_cause.host, told.other_failures) == (host, ())
+        assert told.cause
+        assert (told.cause.hosts, told.of_kind("failure")) == ((host,), [])

@@ -11,7 +11,8 @@ import pytest
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
-from holdfast.model.finding import Finding
+from holdfast.model.diagnosis import DECISIVE, Lead
+from holdfast.model.inspection import Stage
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.model.probes import Reading, State
@@ -176,7 +177,7 @@ def test_a_unit_that_does_not_run_says_why(
 ) -> None:
     found = unit_cause("b", "x.service", {"InactiveEnterTimestamp": f"@{NOW_S:.0f}"} | facts, words)
     at = f"{datetime.fromtimestamp(NOW_S).astimezone():%H:%M:%S}"
-    assert (found and found.message) == (what and what.format(at=at))
+    assert (found and found.summary) == (what and what.format(at=at))
 
 
 def test_a_unit_that_was_started_again_was_not_stopped() -> None:
@@ -196,7 +197,9 @@ def test_closed_ports_are_told_in_one_sentence() -> None:
 def test_the_cause_comes_first_and_what_was_noticed_after_it() -> None:
     noticed = Reading(State.DOWN, reason="does not answer", remedy="read the journal")
     found = prepend_causes(
-        noticed, (Finding("the disk is full", remedy="make room"),), "could not write: No space left"
+        noticed,
+        (Lead(DECISIVE, "member", Stage.HOST, (), "the disk is full", (), "make room"),),
+        "could not write: No space left",
     )
     assert found.reason == "the disk is full; its log says: could not write: No space left (does not answer)"
     assert found.remedy == "make room"
@@ -229,10 +232,10 @@ def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
     (port, *_) = sorted(SHOP.declarations[dcs].listening_ports)
     closed = frozenset(BlockedConnection(source, "b", port) for source in "ac")
     (found,) = find_connection_causes(SHOP, dcs, closed, well)
-    assert found.message == f"b cannot be reached at port {port} by a and c"
-    assert "nft list ruleset on b" in found.remedy
+    assert found.summary == f"b cannot be reached at port {port} by a and c"
+    assert "nft list ruleset on b" in found.next_command
     others = [each for each in SHOP.members_of("etcd") if each.host == "a"]
-    assert [find_connection_causes(SHOP, each, closed, well)[0].message for each in others] == [
+    assert [find_connection_causes(SHOP, each, closed, well)[0].summary for each in others] == [
         f"b cannot be reached at port {port} by a"
     ]
     stranger = next(each for each in SHOP.members_of("valkey") if each.host == "b")
@@ -268,9 +271,9 @@ def test_disks_and_owners_are_told() -> None:
     assert causes_of(SHOP, member, {}, told(member, folders=strange, data_folders=homes)) == ()
     denied = {unit: [{"at_s": NOW_S, "program": "engine", "text": "dump: Permission denied"}]}
     (found,) = causes_of(SHOP, member, {}, told(member, folders=strange, data_folders=homes, journals=denied))
-    assert found.message == f"{data}/dump belongs to root, not to cache"
+    assert found.summary == f"{data}/dump belongs to root, not to cache"
     (full,) = causes_of(SHOP, member, {}, told(member, folders={data: {"full": 4096}}, data_folders=homes))
-    assert full.message == f"the disk of {data} is full"
+    assert full.summary == f"the disk of {data} is full"
 
 
 def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None:
@@ -280,11 +283,11 @@ def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None
     same: dict[str, dict[str, str]] = {key_of(part): {"state": "same"} for part in own}
     other = same | {key_of(file): {"state": "differs", "reason": "content", "sha256": "b"}}
 
-    def seen(written: str) -> tuple[Finding, ...]:
+    def seen(written: str) -> tuple[Lead, ...]:
         ledger = {"design": SHOP.digest, "files": {file.path: {"sha256": written}}}
         return causes_of(SHOP, member, {"ledger": ledger, "states": other}, told(member))
 
-    assert [each.message for each in seen("a")] == [f"{file.path} was changed by hand"]
+    assert [each.summary for each in seen("a")] == [f"{file.path} was changed by hand"]
     assert seen("b") == ()
 
 

@@ -12,17 +12,18 @@ from holdfast.model.limits import list_limits
 from holdfast.model.logs import LogQuery
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.diagnosis import diagnose as diagnose_outage
-from holdfast.runner.diagnosis import mask_diagnosis
+from holdfast.runner.diagnosis import mask_verdict
 from holdfast.runner.examination import examine, mask_examination
 from holdfast.runner.leads import weigh_leads
 from holdfast.runner.logs import search_logs
-from holdfast.views.diagnosis import diagnosis_lines
-from holdfast.views.examination import examination_lines
+from holdfast.views.examination import examination_lines, outage_lines
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 # With --at TIME, the search covers TIME - WINDOW_BEFORE to TIME + WINDOW_AFTER.
 WINDOW_BEFORE, WINDOW_AFTER = timedelta(minutes=5), timedelta(minutes=10)
 MAX_LOG_LINES = 200_000
+# The kind of lead under each JSON key of a past outage.
+_JSON_GROUPS = {"others": "failure", "followed": "consequence", "noticed": "noticed", "errors": "log"}
 
 
 def diagnose(
@@ -62,5 +63,7 @@ def _explain_past_outage(cluster: Cluster, moment: datetime, output: Format) -> 
     log_lines = asyncio.run(search_logs(cluster, LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
     components = cluster.design.components.values()
     symptoms = [symptom for component in components for symptom in component.diagnostics.symptoms]
-    diagnosis = mask_diagnosis(diagnose_outage(log_lines, symptoms, moment), cluster.vault.secret_names())
-    emit(output, diagnosis.as_json(), diagnosis_lines(diagnosis, since, until))
+    verdict = mask_verdict(diagnose_outage(log_lines, symptoms, moment), cluster.vault.secret_names())
+    groups = {key: [lead.as_event_json() for lead in verdict.of_kind(kind)] for key, kind in _JSON_GROUPS.items()}
+    data = {"first": verdict.cause and verdict.cause.as_event_json(), **groups}
+    emit(output, data, outage_lines(verdict, since, until))

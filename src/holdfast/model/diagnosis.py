@@ -1,33 +1,54 @@
-"""The meaning of journal lines, and the diagnosis of an outage that is derived from them."""
+"""The explanation of a failure. All evidence becomes weighted *leads*, and the heaviest one is the likely cause.
 
+Leads come from a member's own host (`runner/root_causes.py`), from measurements of the present (`runner/leads.py`),
+and from the journals of a past outage (`runner/diagnosis.py`).
+"""
+
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
 from typing import Any
 
+from holdfast.model.inspection import Stage
+
+# The base weights of leads. The number of a lead's `Stage` is added, so that of two otherwise equal leads, the one
+# further along the path of a request ranks higher.
+# A safety rule is violated, for example by two leaders.
+UNSAFE = 120
+HOST_DOWN = 100
+# A measurement shows what is blocking requests.
+DECISIVE = 80
+# A service is down or degraded through a fault of its own. A lead with a lower weight is reported as weak.
+SICK_SERVICE = 70
+# A resource is exhausted.
+SATURATED = 56
+# A log has a new kind of error.
+NEW_ERROR = 54
+# The finding is probably the effect of another problem.
+EFFECT = 44
+# The finding is unusual, but also occurs while all is well.
+UNUSUAL = 20
+_NO_TIME = datetime.min.replace(tzinfo=UTC)
+
 
 class Rank(IntEnum):
-    """How close a symptom is to the root cause of an outage. The symptom with the lowest rank counts as the cause."""
+    """The weight of a lead that a journal line gives: how close the line is to the root cause of an outage."""
 
     # A machine is dead, cut off, or out of a shared resource.
-    MACHINE = 0
+    MACHINE = HOST_DOWN
     # A process was killed, or rejected its input.
-    PROCESS = 1
+    PROCESS = SICK_SERVICE
     # Something stopped responding, for no logged reason.
-    SILENCE = 2
+    SILENCE = NEW_ERROR
     # An engine's reaction to the failure.
-    FOLLOWS = 3
+    FOLLOWS = EFFECT
     # An effect that customers saw.
-    NOTICED = 4
+    NOTICED = EFFECT - 1
     # A member is down, for no logged reason.
-    DOWN = 5
+    DOWN = UNUSUAL + 1
     # A member is degraded, for no logged reason.
-    WEAK = 6
-
-    @property
-    def can_start_outage(self) -> bool:
-        """Whether a symptom of this rank can be the start of an outage."""
-        return self not in (Rank.FOLLOWS, Rank.NOTICED)
+    WEAK = UNUSUAL
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,45 +72,78 @@ class Symptom:
     reports_silent_host: bool = False
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Event:
-    """An event during an outage. ``line`` is the first of the ``count`` journal lines that report it."""
+@dataclass(frozen=True, slots=True)
+class Lead:
+    """A finding that may explain a failure, or slow or failed requests.
 
-    at: datetime
-    host: str
-    description: str
-    remedy: str
-    line: str
+    - ``kind``: "member", "measurement", "log", "change" or "surge". In a past outage it is "failure", "consequence",
+      "noticed" or "log".
+    - ``hosts``: all hosts with the same finding. ``summary`` and ``evidence`` describe the first of them.
+    - ``age_s``: how long ago the condition began; None if that is unknown.
+    - ``at``, ``count`` and ``reporters``: in a past outage, when the event was first logged, how often, and by which
+      hosts.
+    """
+
+    weight: int
+    kind: str
+    stage: Stage
+    hosts: tuple[str, ...]
+    summary: str
+    evidence: tuple[str, ...] = ()
+    next_command: str = ""
+    age_s: float | None = None
+    at: datetime = _NO_TIME
     count: int = 1
+    reporters: frozenset[str] = frozenset()
 
     def as_json(self) -> dict[str, Any]:
-        """Return the event as stable JSON data, with its time in UTC."""
+        """Return the lead as stable JSON data."""
+        return {
+            "what": self.summary,
+            "kind": self.kind,
+            "stage": self.stage.name.lower(),
+            "host": self.hosts[0] if self.hosts else None,
+            "hosts": list(self.hosts),
+            "evidence": list(self.evidence),
+            "next": self.next_command,
+            "since_s": round(self.age_s) if self.age_s else self.age_s,
+            "weak": self.weight < SICK_SERVICE,
+        }
+
+    def as_event_json(self) -> dict[str, Any]:
+        """Return a lead of a past outage as stable JSON data, with its time in UTC."""
         return {
             "at": self.at.astimezone(UTC).isoformat(timespec="milliseconds"),
-            "host": self.host,
-            "what": self.description,
-            "remedy": self.remedy,
-            "line": self.line,
+            "host": self.hosts[0],
+            "what": self.summary,
+            "remedy": self.next_command,
+            "line": "".join(self.evidence),
             "times": self.count,
         }
 
 
+def rank_leads(leads: Iterable[Lead]) -> list[Lead]:
+    """Return the leads, the most likely cause first.
+
+    A host that is cut off reports all others as unreachable. Among leads of equal weight, the one that most other
+    hosts have logged therefore comes first, and then the earliest.
+    """
+    return sorted(leads, key=lambda lead: (-lead.weight, -len(lead.reporters.difference(lead.hosts)), lead.at))
+
+
 @dataclass(frozen=True, slots=True)
-class Diagnosis:
-    """The events of an outage, grouped into causes and effects. Each group is in chronological order."""
+class Verdict:
+    """The ranked leads of a diagnosis.
 
-    first_cause: Event | None
-    other_failures: tuple[Event, ...] = ()
-    consequences: tuple[Event, ...] = ()
-    customer_effects: tuple[Event, ...] = ()
-    new_errors: tuple[Event, ...] = ()
+    - ``cause``: the most likely cause; None if no lead has enough weight.
+    - ``others``: the remaining leads, the most important first; for a past outage, in the order of time.
+    - ``components``: the components that the affected requests pass through; all of them if no request is affected.
+    """
 
-    def as_json(self) -> dict[str, Any]:
-        """Return the diagnosis as stable JSON data."""
-        return {
-            "first": self.first_cause and self.first_cause.as_json(),
-            "others": [event.as_json() for event in self.other_failures],
-            "followed": [event.as_json() for event in self.consequences],
-            "noticed": [event.as_json() for event in self.customer_effects],
-            "errors": [event.as_json() for event in self.new_errors],
-        }
+    cause: Lead | None
+    others: tuple[Lead, ...]
+    components: frozenset[str] = frozenset()
+
+    def of_kind(self, *kinds: str) -> list[Lead]:
+        """Return the ``others`` of some kinds."""
+        return [lead for lead in self.others if lead.kind in kinds]

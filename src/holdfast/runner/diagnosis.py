@@ -1,15 +1,15 @@
-"""Diagnose an outage from log lines alone: its cause, its consequences, and what customers noticed."""
+"""Find the leads of a past outage in log lines alone: its cause, its consequences, and what customers noticed."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from itertools import pairwise
-from typing import NamedTuple
 
-from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
+from holdfast.model.diagnosis import NEW_ERROR, Lead, Rank, Symptom, Verdict, rank_leads
 from holdfast.model.grouping import group_by_key
+from holdfast.model.inspection import Stage
 from holdfast.model.log_templates import Severity, group_lines, mask_secrets, mask_urls, mask_values
 from holdfast.model.logs import LogLine
 
@@ -26,58 +26,40 @@ WAS_FROZEN = "{host} was frozen for {seconds} s, then resumed"
 LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {start_time}"
 RESTARTED = "{host} was shut down cleanly, and started again at {start_time}"
 SILENT = "{host} has been silent since then: it is off or unreachable"
+# The kind of lead for each rank. Lines of all other ranks are consequences, unless one is the cause.
+_KINDS = {Rank.MACHINE: "failure", Rank.PROCESS: "failure", Rank.NOTICED: "noticed"}
 
 
-@dataclass(frozen=True, slots=True)
-class ReportedEvent:
-    """An event, its rank as a possible cause, and the hosts that logged it."""
+def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: datetime) -> Verdict:
+    """Diagnose the outage nearest to ``near_time``. If the lines show no outage, the verdict has no cause.
 
-    rank: Rank
-    event: Event
-    reporters: frozenset[str]
-
-
-class _Outage(NamedTuple):
-    cause: ReportedEvent
-    reports: list[ReportedEvent]
-
-
-def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: datetime) -> Diagnosis:
-    """Diagnose the outage nearest to ``near_time``. If the lines show no outage, ``first_cause`` is None.
-
-    The cause is the symptom with the lowest rank. A failed machine ranks before a failed process, and a failed
-    process before one that has merely fallen silent.
+    A failed machine outweighs a failed process, and that outweighs one that has merely fallen silent.
     """
-    outages = _group_outages(sorted(_match_symptoms(sorted(lines), symptoms), key=lambda report: report.event.at))
+    groups = _group_outages(sorted(_match_symptoms(sorted(lines), symptoms), key=lambda lead: lead.at))
+    outages = [(causes[0], leads) for leads in groups if (causes := rank_leads(filter(_can_start_outage, leads)))]
     if not outages:
-        return Diagnosis(None, new_errors=_find_new_errors(lines, near_time))
-    cause, reports = min(outages, key=lambda outage: abs(outage.cause.event.at - near_time))
-    others = [report for report in reports if report is not cause and not _is_explained(report, cause)]
-    return Diagnosis(
-        first_cause=cause.event,
-        other_failures=tuple(report.event for report in others if report.rank < Rank.SILENCE),
-        consequences=tuple(
-            report.event for report in others if report.rank >= Rank.SILENCE and report.rank is not Rank.NOTICED
-        ),
-        customer_effects=tuple(report.event for report in reports if report.rank is Rank.NOTICED),
-        new_errors=_find_new_errors(lines, cause.event.at),
-    )
+        return Verdict(None, _find_new_errors(lines, near_time))
+    cause, leads = min(outages, key=lambda outage: abs(outage[0].at - near_time))
+    others = (lead for lead in leads if lead is not cause and not _is_explained(lead, cause))
+    return Verdict(cause, (*others, *_find_new_errors(lines, cause.at)))
 
 
-def mask_diagnosis(diagnosis: Diagnosis, secrets: Collection[str]) -> Diagnosis:
-    """Return a diagnosis without the ``secrets``, and with the values in its log lines masked."""
-
-    def mask(event: Event) -> Event:
-        texts = event.description, event.remedy, event.line
-        description, remedy, line = (mask_secrets(text, secrets) for text in texts)
-        return replace(event, description=description, remedy=remedy, line=mask_values(line))
-
-    groups = diagnosis.other_failures, diagnosis.consequences, diagnosis.customer_effects, diagnosis.new_errors
-    first_cause = mask(diagnosis.first_cause) if diagnosis.first_cause else None
-    return Diagnosis(first_cause, *(tuple(map(mask, events)) for events in groups))
+def _can_start_outage(lead: Lead) -> bool:
+    return lead.weight not in (Rank.FOLLOWS, Rank.NOTICED)
 
 
-def _find_new_errors(lines: Iterable[LogLine], onset: datetime) -> tuple[Event, ...]:
+def mask_verdict(verdict: Verdict, secrets: Collection[str]) -> Verdict:
+    """Return a verdict without the ``secrets``, and with the values in its log lines masked."""
+
+    def mask(lead: Lead) -> Lead:
+        summary, command = mask_secrets(lead.summary, secrets), mask_secrets(lead.next_command, secrets)
+        evidence = tuple(mask_values(mask_secrets(line, secrets)) for line in lead.evidence)
+        return replace(lead, summary=summary, next_command=command, evidence=evidence)
+
+    return Verdict(verdict.cause and mask(verdict.cause), tuple(map(mask, verdict.others)))
+
+
+def _find_new_errors(lines: Iterable[LogLine], onset: datetime) -> tuple[Lead, ...]:
     """Return the most severe kinds of error that first appear around ``onset``, even if they match no symptom."""
     start, end = onset - NEW_CAUSE_GAP, onset + OUTAGE_GAP
     # A template groups similar lines. Its times are sorted newest first, so times_s[-1] is its first occurrence.
@@ -86,76 +68,54 @@ def _find_new_errors(lines: Iterable[LogLine], onset: datetime) -> tuple[Event, 
         for line in lines
         if line.at <= end
     )
-    events = []
+    leads = []
     for template in sorted(templates, key=lambda template: (-template.severity, template.times_s[-1])):
         first_seen_at = datetime.fromtimestamp(template.times_s[-1], UTC)
         if template.severity > Severity.PLAIN and first_seen_at >= start:
             host, description = template.source.rpartition(" ")[2], f"{template.source}: {template.message}"
-            events.append(Event(first_seen_at, host, description, remedy="", line="", count=len(template.times_s)))
-    return tuple(sorted(events[:MAX_NEW_ERRORS]))
+            count = len(template.times_s)
+            leads.append(Lead(NEW_ERROR, "log", Stage.HOST, (host,), description, at=first_seen_at, count=count))
+    return tuple(sorted(leads[:MAX_NEW_ERRORS], key=lambda lead: (lead.at, lead.summary)))
 
 
-def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
-    """Return whether the cause of an outage explains an event, so that the event need not be listed.
+def _is_explained(lead: Lead, cause: Lead) -> bool:
+    """Return whether the cause of an outage explains a lead that customers did not see, so that it is not listed.
 
-    That is the case if the cause is a failed machine, and the event is about that machine or was logged only by it.
+    That is the case if the cause is a failed machine, and the lead is about that machine or was logged only by it.
     """
-    host = cause.event.host
-    return cause.rank is Rank.MACHINE and (report.event.host == host or report.reporters <= {host})
+    is_on_same_host = lead.hosts == cause.hosts or lead.reporters.issubset(cause.hosts)
+    return cause.weight == Rank.MACHINE and is_on_same_host and lead.kind != "noticed"
 
 
-def _group_outages(reports: list[ReportedEvent]) -> list[_Outage]:
-    """Split events at long pauses, and return an outage for each group that contains a possible cause."""
-    groups: list[list[ReportedEvent]] = []
-    for burst in _split_bursts(reports):
-        max_gap = NEW_CAUSE_GAP if any(report.rank <= Rank.SILENCE for report in burst) else OUTAGE_GAP
-        if not groups or burst[0].event.at - groups[-1][-1].event.at > max_gap:
+def _group_outages(leads: list[Lead]) -> Iterator[list[Lead]]:
+    """Split leads, which are in the order of time, at long pauses."""
+    bursts: list[list[Lead]] = []
+    for lead in leads:
+        if not bursts or lead.at - bursts[-1][-1].at > NEW_CAUSE_GAP:
+            bursts.append([])
+        bursts[-1].append(lead)
+    groups: list[list[Lead]] = []
+    for burst in bursts:
+        max_gap = NEW_CAUSE_GAP if any(lead.weight >= Rank.SILENCE for lead in burst) else OUTAGE_GAP
+        if not groups or burst[0].at - groups[-1][-1].at > max_gap:
             groups.append([])
         groups[-1] += burst
-    merged_groups = map(_merge_duplicates, groups)
-    outages = (group for group in merged_groups if any(report.rank.can_start_outage for report in group))
-    return [_Outage(_find_cause(outage), outage) for outage in outages]
+    return map(_merge_duplicates, groups)
 
 
-def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]:
-    """Split events into bursts. A pause longer than `NEW_CAUSE_GAP` begins a new burst."""
-    burst: list[ReportedEvent] = []
-    for report in reports:
-        if burst and report.event.at - burst[-1].event.at > NEW_CAUSE_GAP:
-            yield burst
-            burst = []
-        burst.append(report)
-    if burst:
-        yield burst
+def _merge_duplicates(leads: Iterable[Lead]) -> list[Lead]:
+    """Return each lead of an outage once, with its count and all hosts that logged it."""
+    return [
+        replace(group[0], count=len(group), reporters=frozenset(host for lead in group for host in lead.reporters))
+        for group in group_by_key(((lead.hosts, lead.summary), lead) for lead in leads).values()
+    ]
 
 
-def _merge_duplicates(reports: Iterable[ReportedEvent]) -> list[ReportedEvent]:
-    """Return each event of an outage once, with its count and all hosts that logged it."""
-    groups = group_by_key(((report.event.host, report.event.description), report) for report in reports)
-    merged_reports = []
-    for duplicates in groups.values():
-        first, reporters = duplicates[0], frozenset(host for report in duplicates for host in report.reporters)
-        merged_reports.append(ReportedEvent(first.rank, replace(first.event, count=len(duplicates)), reporters))
-    return merged_reports
-
-
-def _find_cause(reports: Iterable[ReportedEvent]) -> ReportedEvent:
-    """Return the event that most likely began an outage.
-
-    A host that is cut off reports all others as unreachable. Among events of equal rank, we therefore choose the one
-    logged by the most other hosts.
-    """
-    causes = (report for report in reports if report.rank.can_start_outage)
-    return min(
-        causes, key=lambda report: (report.rank, -len(report.reporters - {report.event.host}), report.event.at)
-    )
-
-
-def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> Iterator[ReportedEvent]:
-    """Yield an event for each line that matches a symptom."""
+def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> Iterator[Lead]:
+    """Yield a lead for each line that matches a symptom."""
     # Try the most informative symptom first.
     patterns = [
-        (symptom, re.compile(symptom.pattern)) for symptom in sorted(symptoms, key=lambda symptom: symptom.rank)
+        (symptom, re.compile(symptom.pattern)) for symptom in sorted(symptoms, key=lambda symptom: -symptom.rank)
     ]
     lines_by_host = group_by_key((line.host, line) for line in lines)
     for line in lines:
@@ -168,8 +128,9 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
             if symptom.reports_silent_host:
                 at, description = _explain_host_silence(host, line.at, lines_by_host.get(host, ()))
             if description:
-                event = Event(at, host, description, symptom.remedy.format(**values), line.text)
-                yield ReportedEvent(symptom.rank, event, frozenset({line.host}))
+                kind, remedy = _KINDS.get(symptom.rank, "consequence"), symptom.remedy.format(**values)
+                lead = Lead(symptom.rank, kind, Stage.HOST, (host,), description, (line.text,), remedy)
+                yield replace(lead, at=at, reporters=frozenset({line.host}))
             break
 
 

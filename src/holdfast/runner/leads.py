@@ -1,8 +1,8 @@
 """Choose the most likely cause of the present trouble, from the data that `examination.py` has collected.
 
-A *lead* is a finding that may explain the trouble, and its *weight* is a score on the scale in `model/leads.py`. The
-*onset* is the time at which requests began to fail or slow down. A *stage* is a position on the path of a request,
-numbered from the edge inward. A log *template* stands for all log lines that differ only in their values.
+A *lead* is a finding that may explain the trouble, and its *weight* is a score on the scale in `model/diagnosis.py`.
+The *onset* is the time at which requests began to fail or slow down. A *stage* is a position on the path of a
+request, numbered from the edge inward. A log *template* stands for all log lines that differ only in their values.
 
 No rule here is specific to one fault. A lead weighs more if it was measured directly, lies at a later stage, or began
 close to the onset. The small numbers that are added to weights only rank leads of similar strength.
@@ -15,9 +15,7 @@ from dataclasses import replace
 
 from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design
-from holdfast.model.grouping import group_by_key
-from holdfast.model.inspection import Stage, Strength
-from holdfast.model.leads import (
+from holdfast.model.diagnosis import (
     DECISIVE,
     EFFECT,
     HOST_DOWN,
@@ -28,7 +26,10 @@ from holdfast.model.leads import (
     UNUSUAL,
     Lead,
     Verdict,
+    rank_leads,
 )
+from holdfast.model.grouping import group_by_key
+from holdfast.model.inspection import Stage, Strength
 from holdfast.model.log_templates import Severity
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
@@ -105,10 +106,9 @@ def _merge_hosts(leads: Iterable[Lead]) -> list[Lead]:
         # A number that is part of a name, an address or a path is kept.
         return re.sub(rf"\b{host}\b|(?<![\w.:/-])\d+(\.\d)?(?![\w.:/-])", "", lead.summary)
 
-    ordered = sorted(leads, key=lambda lead: -lead.weight)
     return [
         replace(group[0], hosts=tuple(dict.fromkeys(host for lead in group for host in lead.hosts)))
-        for group in group_by_key((strip_host_and_numbers(lead), lead) for lead in ordered).values()
+        for group in group_by_key((strip_host_and_numbers(lead), lead) for lead in rank_leads(leads)).values()
     ]
 
 

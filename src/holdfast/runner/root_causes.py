@@ -11,8 +11,9 @@ from typing import Any
 
 from holdfast.design.cluster_status import with_warning
 from holdfast.design.design import Design
-from holdfast.model.finding import Finding
+from holdfast.model.diagnosis import DECISIVE, SICK_SERVICE, Lead, rank_leads
 from holdfast.model.grouping import group_by_key
+from holdfast.model.inspection import Stage
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Program, Unit, User, key_of
 from holdfast.model.probes import Reading, State
@@ -35,6 +36,8 @@ _UNIT_RESULT_TEXTS = {
     "timeout": "did not start in time",
     "watchdog": "hung",
 }
+# The weights of causes. A bad disk explains a missing file, that explains a failed unit, and that a closed port.
+_DISK, _CHANGE, _UNIT, _CONNECTION = DECISIVE + 2, DECISIVE + 1, DECISIVE, SICK_SERVICE
 _DISK_FULL_REMEDY = (
     "holdfast apply shows what fills the disk, and frees space that Holdfast has set aside, so that you can clean up"
 )
@@ -48,6 +51,10 @@ class BlockedConnection:
     target: str
     port: int
     refused: bool = False
+
+
+def _lead(weight: int, summary: str, remedy: str = "") -> Lead:
+    return Lead(weight, "member", Stage.HOST, (), summary, next_command=remedy)
 
 
 async def with_root_causes(
@@ -125,8 +132,8 @@ def units_of(design: Design, member: Member) -> tuple[str, ...]:
     return tuple(dict.fromkeys(running_units + probed_units))
 
 
-def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data) -> tuple[Finding, ...]:
-    """Return the causes found on an unhealthy member's own host, the most fundamental first."""
+def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data) -> tuple[Lead, ...]:
+    """Return the causes found on an unhealthy member's own host."""
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
     folders += [path for name in units_of(design, member) for path in evidence["data_folders"].get(name, ())]
     problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
@@ -136,10 +143,10 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
     full_folders = {
         problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems
     }
-    causes = [Finding(f"the disk of {path} is full", remedy=_DISK_FULL_REMEDY) for path in full_folders.values()]
+    causes = [_lead(_DISK, f"the disk of {path} is full", _DISK_FULL_REMEDY) for path in full_folders.values()]
     for path, problems in problem_folders.items():
         if "read_only" in problems:
-            causes.append(Finding(f"the disk of {path} is read-only", remedy="check that disk"))
+            causes.append(_lead(_DISK, f"the disk of {path} is read-only", "check that disk"))
     causes += _find_drift_causes(design, member, look_answer)
     # A service may have files owned by root on purpose; ownership matters only after a permission error.
     if any(keyword in log_reason for keyword in ("denied", "owner", "permission", "permit")):
@@ -148,34 +155,32 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
                 continue
             entry_path, actual_owner, owner = problems["wrong_owner"]
             remedy = f"on {member.host}: chown -R {owner}: {entry_path}; then {_APPLY_COMMAND}"
-            causes.append(Finding(f"{entry_path} belongs to {actual_owner}, not to {owner}", remedy=remedy))
+            causes.append(_lead(_CHANGE, f"{entry_path} belongs to {actual_owner}, not to {owner}", remedy))
     for name in units_of(design, member):
         if cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _journal_of(evidence, name)):
             causes.append(cause)
     return tuple(dict.fromkeys(causes))
 
 
-def unit_cause(
-    host: str, name: str, properties: Mapping[str, Any], journal: tuple[JournalLine, ...]
-) -> Finding | None:
+def unit_cause(host: str, name: str, properties: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> Lead | None:
     """Return the reason why a unit is not running, or None if it runs or need not run."""
     state, pid = properties.get("ActiveState"), properties.get("MainPID")
     if properties.get("is_suspended"):
-        return Finding(
-            f"{name} is suspended: its process {pid} received SIGSTOP", remedy=f"on {host}: kill -CONT {pid}"
+        return _lead(
+            _UNIT, f"{name} is suspended: its process {pid} received SIGSTOP", f"on {host}: kill -CONT {pid}"
         )
     restart_count = int(properties.get("NRestarts") or 0)
     if state == "activating" and restart_count:
-        return Finding(f"{name} keeps crashing: {restart_count} restarts so far")
+        return _lead(_UNIT, f"{name} keeps crashing: {restart_count} restarts so far")
     # A unit started by a timer or a path unit is expected to exit.
     on_demand = properties.get("Type") == "oneshot" or properties.get("UnitFileState") == "static"
     if state not in ("inactive", "failed") or (state == "inactive" and on_demand):
         return None
     # Masked permanently, or until the next boot ("masked-runtime").
     if properties.get("LoadState") == "masked" or properties.get("UnitFileState", "").startswith("masked"):
-        return Finding(f"{name} is masked, so nothing starts it", remedy=f"{_APPLY_COMMAND} unmasks and starts it")
+        return _lead(_UNIT, f"{name} is masked, so nothing starts it", f"{_APPLY_COMMAND} unmasks and starts it")
     if properties.get("LoadState") == "not-found":
-        return Finding(f"{name} no longer exists", remedy=_APPLY_COMMAND)
+        return _lead(_UNIT, f"{name} no longer exists", _APPLY_COMMAND)
     if state == "inactive":
         timestamp = properties.get("InactiveEnterTimestamp", "").removeprefix("@")
         time_suffix = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
@@ -185,11 +190,11 @@ def unit_cause(
             outcome = f"exited by itself{time_suffix}"
         else:
             outcome = "is not started"
-        return Finding(f"{name} {outcome}", remedy=f"{_APPLY_COMMAND} starts it")
+        return _lead(_UNIT, f"{name} {outcome}", f"{_APPLY_COMMAND} starts it")
     outcome = _UNIT_RESULT_TEXTS.get(
         properties.get("Result", ""), f"exits with code {properties.get('ExecMainStatus', '?')}"
     )
-    return Finding(f"{name} {outcome}")
+    return _lead(_UNIT, f"{name} {outcome}")
 
 
 def _journal_of(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
@@ -212,7 +217,7 @@ def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File |
     return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, Program, User))]
 
 
-def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Iterable[Finding]:
+def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Iterable[Lead]:
     """Yield the changes made to a member outside Holdfast since the last apply."""
     if not look_answer:
         return
@@ -226,15 +231,15 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
         if isinstance(part, File | Program):
             written_sha256 = ledger["files"].get(part.path, {}).get("sha256")
             if written_sha256 and comparison["state"] == "absent":
-                yield Finding(f"{part.path} is missing", remedy=f"{_APPLY_COMMAND} writes it again")
+                yield _lead(_CHANGE, f"{part.path} is missing", f"{_APPLY_COMMAND} writes it again")
             elif written_sha256 and comparison.get("sha256") != written_sha256:
                 remedy = f"holdfast check drift shows the change, {_APPLY_COMMAND} undoes it"
-                yield Finding(f"{part.path} was changed by hand", remedy=remedy)
+                yield _lead(_CHANGE, f"{part.path} was changed by hand", remedy)
             elif written_sha256 and comparison.get("reason") not in ("content", "comments"):
-                yield Finding(f"{part.path} is {comparison.get('reason')}", remedy=_APPLY_COMMAND)
+                yield _lead(_CHANGE, f"{part.path} is {comparison.get('reason')}", _APPLY_COMMAND)
         elif is_design_applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"
-            yield Finding(f"{name} is {comparison.get('reason') or 'missing'}", remedy=_APPLY_COMMAND)
+            yield _lead(_CHANGE, f"{name} is {comparison.get('reason') or 'missing'}", _APPLY_COMMAND)
 
 
 def find_connection_causes(
@@ -242,7 +247,7 @@ def find_connection_causes(
     member: Member,
     blocked_connections: Iterable[BlockedConnection],
     readings: Mapping[Member, Reading],
-) -> tuple[Finding, ...]:
+) -> tuple[Lead, ...]:
     """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
     relevant_connections = []
@@ -254,7 +259,9 @@ def find_connection_causes(
                 relevant_connections.append(connection)
     hosts = _format_list(sorted({connection.target for connection in relevant_connections}))
     remedy = f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
-    return tuple(Finding(sentence, remedy=remedy) for sentence in describe_blocked_connections(relevant_connections))
+    return tuple(
+        _lead(_CONNECTION, sentence, remedy) for sentence in describe_blocked_connections(relevant_connections)
+    )
 
 
 def _should_listen(design: Design, member: Member, reading: Reading) -> bool:
@@ -303,15 +310,16 @@ def _format_list(items: Iterable[object]) -> str:
     return f"{', '.join(names[:-1])} and {names[-1]}"
 
 
-def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: str) -> Reading:
+def prepend_causes(reading: Reading, causes: tuple[Lead, ...], log_reason: str) -> Reading:
     """Return the reading with its causes first, and the observed symptom after them in brackets."""
-    summary = "; ".join(cause.message for cause in causes[:_MAX_CAUSES])
+    ranked_causes = rank_leads(causes)
+    summary = "; ".join(cause.summary for cause in ranked_causes[:_MAX_CAUSES])
     if log_reason and log_reason not in reading.reason and not reading.is_full_copy:
         summary = f"{summary or reading.reason}; its log says: {log_reason}"
     if not summary:
         return reading
     symptom = f" ({reading.reason})" if causes and reading.reason else ""
-    remedy = next((cause.remedy for cause in causes if cause.remedy), reading.remedy)
+    remedy = next((cause.next_command for cause in ranked_causes if cause.next_command), reading.remedy)
     return replace(reading, reason=f"{summary}{symptom}", remedy=remedy, has_cause=bool(causes))
 
 

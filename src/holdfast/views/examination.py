@@ -1,19 +1,20 @@
-"""Render the diagnosis of a current problem on one screen: symptoms, the likely cause, other leads and measurements.
+"""Render a diagnosis on one screen: of a current problem with its measurements, or of a past outage in order of time.
 
 A *lead* is a finding that may explain the problem.
 """
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 from textwrap import shorten
 
 from rich.text import Text
 
 from holdfast.design.cluster_status import HEALTHY
+from holdfast.model.diagnosis import SICK_SERVICE, Lead, Verdict
 from holdfast.model.grouping import group_by_key
-from holdfast.model.leads import SICK_SERVICE, Lead, Verdict
 from holdfast.model.limits import list_limits
 from holdfast.runner.examination import Examination
-from holdfast.views.page import Line, as_page, columns, make_line, remedy_line
+from holdfast.views.page import BLANK, Line, as_page, columns, make_line, remedy_line
 from holdfast.views.status import headline, mode_lines
 from holdfast.views.text import clean, counted, format_list, unique
 from holdfast.views.traffic import format_past_time, traffic_lines
@@ -27,6 +28,13 @@ _SECTIONS = (
     ("New or more frequent in the logs", ("log",), 4),
     ("Changes", ("change",), 2),
 )
+_OUTAGE_SECTIONS = {
+    "failure": "What else went wrong",
+    "consequence": "What followed",
+    "log": "New errors in the logs",
+    "noticed": "What customers noticed",
+}
+MAX_EVIDENCE_LENGTH = 200
 MAX_WARNINGS, MAX_LIMITS = 2, 5
 _MAX_EVIDENCE_ITEMS = 3
 # This many leads at the top of a section are shown in more detail than the others.
@@ -54,8 +62,7 @@ def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Li
     else:
         yield make_line(("No problem was found", "bold"), ". For a past outage: holdfast diagnose --at TIME")
     for title, kinds, limit in _SECTIONS:
-        leads = [lead for lead in verdict.others if lead.kind in kinds]
-        yield from _section_lines(title, leads, limit, examination.now_s)
+        yield from _section_lines(title, verdict.of_kind(*kinds), limit, examination.now_s)
     warnings = unique(clean(text) for _, reading in status.members for text in reading.warnings.values())
     for warning in warnings[:MAX_WARNINGS]:
         yield make_line(("! ", "yellow"), _truncate(warning), hang=2)
@@ -138,3 +145,34 @@ def _truncate(text: str, lines: int = 1) -> str:
     """Remove control characters from a text, and truncate it to about ``lines`` lines of the screen."""
     cleaned, max_length = clean(text), lines * (WIDTH - _INDENT_WIDTH)
     return cleaned if len(cleaned) <= max_length else f"{cleaned[: max_length - 1]}…"
+
+
+@as_page
+def outage_lines(verdict: Verdict, since: datetime, until: datetime) -> Iterator[Line]:
+    """Render a past outage: the first event and its evidence, later events, the effect on customers, and remedies."""
+    if cause := verdict.cause:
+        yield from _event_lines("What happened first", (cause,))
+        yield from (make_line((clean(cause.evidence[0])[:MAX_EVIDENCE_LENGTH], "dim"), indent=2), BLANK)
+    else:
+        span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
+        yield make_line(f"the logs {span} show no failure of a machine or a service")
+    for kind, title in _OUTAGE_SECTIONS.items():
+        if leads := verdict.of_kind(kind):
+            yield from (*_event_lines(title, leads), BLANK)
+    if not cause:
+        yield make_line("→ use --at to examine another time")
+        return
+    remedies = unique(lead.next_command for lead in (cause, *verdict.of_kind("failure")) if lead.next_command)
+    yield make_line(("What to do", "bold"))
+    yield make_line(
+        "  nothing, if the cluster is healthy again", ". If the outage happens again:" if remedies else ""
+    )
+    yield from map(remedy_line, remedies)
+
+
+def _event_lines(title: str, leads: Sequence[Lead]) -> Iterator[Line]:
+    yield make_line((title, "bold"))
+    for lead in leads:
+        description = clean(lead.summary) + (f" ({lead.count} times)" if lead.count > 1 else "")
+        time_text = f"  {lead.at.astimezone():%H:%M:%S}  "
+        yield make_line((time_text, "dim"), description, hang=len(time_text))

@@ -172,10 +172,10 @@ ALONE = (
 )
 def test_a_line_that_was_recorded_is_explained(line: str, what: str, remedy: str) -> None:
     at = datetime(2026, 12, 24, tzinfo=UTC)
-    found = diagnose([LogLine(at, "b", "mariadb.service", 3, line)], SYMPTOMS, at).first_cause
+    found = diagnose([LogLine(at, "b", "mariadb.service", 3, line)], SYMPTOMS, at).cause
     assert found
-    assert found.description.startswith(what)
-    assert remedy in found.remedy
+    assert found.summary.startswith(what)
+    assert remedy in found.next_command
 
 
 @pytest.mark.parametrize(
@@ -184,8 +184,8 @@ def test_a_line_that_was_recorded_is_explained(line: str, what: str, remedy: str
 )
 def test_an_error_that_explains_itself_is_quoted_without_a_rule(line: str, expected: str) -> None:
     at = datetime(2026, 12, 24, tzinfo=UTC)
-    (error,) = diagnose([LogLine(at, "b", "mariadb.service", 3, line)], SYMPTOMS, at).new_errors
-    assert expected in error.description
+    (error,) = diagnose([LogLine(at, "b", "mariadb.service", 3, line)], SYMPTOMS, at).of_kind("log")
+    assert expected in error.summary
 
 
 def test_a_server_that_cannot_start_says_why_in_its_own_words() -> None:
