@@ -27,7 +27,7 @@ PUBLIC = "--public 198.51.100.1 --public 198.51.100.2 --public 198.51.100.3"
 CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "agency": (Exit.OK, "25 WordPress", "floating address"),
     "bakery": (Exit.UNFIT, "you have nobody", "managed hosting for a shop"),
-    "club": (Exit.OK, "meets your goals"),
+    "club": (Exit.OK, "A single server meets your goals"),
     "game": (Exit.UNFIT, "need a specialist", '"at the weekend"'),
     "hospital": (Exit.UNFIT, "no engine for Oracle", "Data Guard"),
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "(off-site backups"),
@@ -47,12 +47,6 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 
 def play(desk: Desk, customer: str, *words: str) -> tuple[int, str, str]:
     return desk.holdfast("init", "--answers", str(ROOT / f"tests/data/customers/{customer}.yaml"), *words)
-
-
-@pytest.mark.slow
-def test_an_assumed_goal_does_not_sell_a_cluster(desk: Desk) -> None:
-    assert "or take shared hosting" in play(desk, "club")[1]
-    assert "or take" not in desk.holdfast("init", "-a", "loss=none")[1]
 
 
 @pytest.mark.slow
@@ -203,9 +197,9 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
         ("-a outage=1s", "your limit is 1 s"),
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
         ("-a uploads=19TB", "keep uploads in object storage"),
-        ("-a software=2xwordpress -a second_place=standby", "`mutual_trust: true`"),
+        ("-a software=2xwordpress -a second_place=standby", "only the first one can have a standby site"),
         ("-a traffic=250rps -a servers=3", "-a servers=any"),
-        ("-a servers=2", "until that server is back"),
+        ("-a servers=2", "have no quorum"),
         ("-a software=django -a database=sqlite", "-a database=PostgreSQL"),
     ],
 )

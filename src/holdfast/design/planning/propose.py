@@ -20,10 +20,9 @@ from holdfast.design.planning.first_file import (
     Servers,
     first_file,
     lab_servers,
-    spec_of,
 )
 from holdfast.design.planning.prices import Prices
-from holdfast.design.planning.proposal import Alternative, Proposal, Refusal
+from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import estimate_load, processors_needed
 
@@ -36,7 +35,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
     """
     if servers:
         answers = interpret_answers({"servers": str(len(servers.hosts)), **answers.texts})
-    if refusals := tuple(verdict.deal_breakers(answers, prices)) or tuple(_ask_check(answers)):
+    if refusals := tuple(verdict.deal_breakers(answers, prices)) or tuple(verdict.ask_check(answers)):
         return Proposal(answers, prices, estimate_load(answers), refusals=refusals), ""
     if servers:
         servers.check_against(answers)
@@ -46,18 +45,6 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
     if proposal.refusals or not proposal.cluster:
         return proposal, ""
     return proposal, first_file(name, servers, answers, proposal.cluster.sizes)
-
-
-def _ask_check(answers: Answers) -> Iterator[Refusal]:
-    """Yield a refusal for each error that `holdfast check` would find in a file for these answers."""
-    count = answers.servers or MIN_SERVERS
-    servers = lab_servers(count, count if answers.second_place is SecondPlace.STANDBY else 0)
-    try:
-        spec_of(first_file("plan", servers, answers))
-    except SpecError as error:
-        for problem in error.problems:
-            advice = f"In a cluster file of your own, {problem.hint}. Or change `-a software=…` or other answers."
-            yield Refusal("software", problem.message, advice if problem.hint else "")
 
 
 def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:

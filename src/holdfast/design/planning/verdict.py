@@ -1,13 +1,18 @@
 """Reasons why Holdfast does not fit the user's needs, each with advice on what to do instead."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
+from holdfast.design.design import make_design
+from holdfast.design.errors import SpecError
 from holdfast.design.planning.alternatives import minimum_price
 from holdfast.design.planning.answers import Answers, Hosting, Origin, SecondPlace, Staff
+from holdfast.design.planning.first_file import MIN_SERVERS, first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Proposal, Refusal
 from holdfast.design.planning.size import MAX_DISK_GB
 from holdfast.design.planning.units import MONTH_S
+from holdfast.design.references import find_reference_problems
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Spec
 
@@ -21,7 +26,7 @@ MAX_APPS = 60
 def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     """Yield the refusals that rule out every cluster, regardless of the answers to later questions.
 
-    These are the reasons that no cluster file can express. For all others, `propose.py` asks the code of `check`.
+    These are the reasons that no cluster file can express. For all others, see `ask_check`.
 
     In the text of a reason, "it" means Holdfast. The option ``-a KEY=VALUE`` of `holdfast init` changes an answer.
     """
@@ -52,6 +57,25 @@ def _refuse_unsupported_software(answers: Answers) -> Iterator[Refusal]:
             reason = f"it has no engine for {database}"
             advice = f"Migrate first, or keep your database and protect it with {database.alternative_protection}."
             yield Refusal("database", reason, advice)
+
+
+def ask_check(answers: Answers) -> Iterator[Refusal]:
+    """Yield a refusal for each error that `holdfast check` would find in a cluster file for these answers."""
+    count, has_standby = answers.servers or MIN_SERVERS, answers.second_place is SecondPlace.STANDBY
+    # Two applications of a kind show every conflict that more would.
+    few_apps = tuple(replace(app, count=min(app.count, 2)) for app in answers.apps)
+    text = first_file("plan", lab_servers(count, count if has_standby else 0), replace(answers, apps=few_apps))
+    try:
+        messages = [problem.message for problem in find_reference_problems(make_design(spec_of(text)))]
+    except SpecError as error:
+        messages = [problem.message for problem in error.problems]
+    changes = {
+        "Let Holdfast choose the number of servers (`-a servers=any`).": answers.servers,
+        "You can let the applications share MySQL (`-a trust=yes`).": answers.extra_mysql_layers and has_standby,
+        "You can do without a standby site (`-a second_place=backups`).": has_standby,
+    }
+    advice = " ".join(change for change, may_help in changes.items() if may_help)
+    return (Refusal("software", message, advice) for message in messages)
 
 
 def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
