@@ -12,6 +12,7 @@ from pathlib import Path
 
 from holdfast.host.waiting import holds_within
 from holdfast.lab.plan import LabError
+from holdfast.wire.local import command_environment
 
 STATE = Path("/var/lib/holdfast")
 LABS = STATE / "labs"
@@ -114,15 +115,6 @@ def script_argv(script: str, *arguments: str) -> tuple[str, ...]:
 def isolated_argv(script: str, *arguments: str) -> tuple[str, ...]:
     """Return the command that runs a shell script as `script_argv` does, but in a private mount namespace."""
     return (*PRIVATE_MOUNTS, *script_argv(script, *arguments))
-
-
-def command_environment() -> dict[str, str]:
-    """Return the environment for commands on this computer.
-
-    It selects English messages, and adds the sbin directories to PATH, because even root's PATH may lack them.
-    """
-    path = os.environ.get("PATH", "/usr/bin:/bin")
-    return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 
 
 def module_argv(module: str, *arguments: str) -> tuple[str, ...]:

@@ -17,9 +17,10 @@ from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.commands import DEVNULL, PIPE, STDOUT, follow_output
-from holdfast.lab.computer import IMAGES, Say, command_environment, is_lock_held, locked, script_argv
+from holdfast.lab.computer import IMAGES, Say, is_lock_held, locked, script_argv
 from holdfast.lab.plan import IMAGE_NAME_LENGTH, LabError, LabPlan
 from holdfast.model.debian import STABLE, Debian
+from holdfast.wire.local import command_environment
 
 BASE_PACKAGES = (
     "apt",

@@ -92,17 +92,10 @@ async def _start_process(argv: Sequence[str], stderr: int) -> Process:
         stdin=PIPE,
         stdout=PIPE,
         stderr=stderr,
-        env=_environment(),
+        env=command_environment(),
         start_new_session=True,
         limit=MAX_LINE_BYTES,
     )
-
-
-def _environment() -> dict[str, str]:
-    # The sbin folders are added because not every PATH has them. The locale is set because Holdfast parses the
-    # commands' messages, which must therefore be in English.
-    path = os.environ.get("PATH", "/usr/bin:/bin")
-    return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 
 
 async def _feed_stdin(process: Process, stdin: AsyncIterable[bytes]) -> None:
@@ -120,3 +113,12 @@ async def _kill_if_running(process: Process) -> None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
+
+
+def command_environment() -> dict[str, str]:
+    """Return the environment for commands on this computer.
+
+    It selects English messages, and adds the sbin directories to PATH, because even root's PATH may lack them.
+    """
+    path = os.environ.get("PATH", "/usr/bin:/bin")
+    return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}

@@ -5,11 +5,11 @@ import re
 import pytest
 
 from holdfast.drills.faults.catalogue import scenarios, unsupported_faults
-from holdfast.drills.faults.targets import target_descriptions
 from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from tests.support.faults import design, faults
 from tests.support.layouts import LAYOUTS, home, units
+from tests.support.targets import TARGET_WORDS
 
 PHASES = {"detect", "elect", "promote", "route"}
 # The known disasters of the first set that can be played, by their code.
@@ -71,7 +71,7 @@ def test_drills_strike_faults_that_are_there(layout: str) -> None:
         assert "{" not in scenario.title
         for planned in scenario.faults:
             assert planned.fault in names
-            assert all(word in target_descriptions() for word in planned.target.split("+"))
+            assert all(word in TARGET_WORDS for word in planned.target.split("+"))
 
 
 def test_the_fast_suite_is_what_fits_ten_minutes() -> None:

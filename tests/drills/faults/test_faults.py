@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from holdfast.drills.faults.catalogue import faults_of
-from holdfast.drills.faults.targets import target_descriptions
 from holdfast.model.fault import HYPERVISOR, Evidence, Fault, Injection, Targets
 from holdfast.model.probes import Output
 from tests.support.cluster_files import build_design
 from tests.support.faults import design, faults
 from tests.support.layouts import LAYOUTS
+from tests.support.targets import TARGET_WORDS
 
 # Words of the undoing commands that are there twice over: a second time they change nothing.
 IDEMPOTENT = {
@@ -99,7 +99,7 @@ def test_a_fault_is_complete(name: str) -> None:
     assert "{" not in fault.diagnosis.format(hosts="a"), "nothing is left to fill in"
     assert fault.promise
     assert fault.hold_s > 0
-    assert all(word in target_descriptions() for word in fault.target.split("+"))
+    assert all(word in TARGET_WORDS for word in fault.target.split("+"))
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -6,10 +6,11 @@ import pytest
 
 from holdfast.design.cluster_status import Status, derive_status
 from holdfast.design.design import Design
-from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve_target, target_descriptions
+from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve_target
 from holdfast.model.probes import Reading, State
 from tests.support.cluster_files import build_design
 from tests.support.layouts import LAYOUTS
+from tests.support.targets import TARGET_WORDS
 
 FIVE = """
 name: five
@@ -86,11 +87,9 @@ def test_one_of_several_is_drawn() -> None:
     assert resolve_target("app", THREE, status(THREE, ROLES), last) == ("c",)
 
 
-def test_every_word_is_explained_and_known() -> None:
-    plain = [word for word in target_descriptions() if ":" not in word and "+" not in word]
-    assert len(plain) >= 15
-    assert all(meant(word) for word in plain if is_target_possible(word, THREE))
-    assert all(target_descriptions().values())
+def test_every_word_is_known() -> None:
+    assert len(TARGET_WORDS) >= 15
+    assert all(meant(word) for word in TARGET_WORDS if is_target_possible(word, THREE))
 
 
 @pytest.mark.parametrize(

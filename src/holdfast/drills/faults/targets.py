@@ -78,19 +78,6 @@ def candidate_hosts(target: str, design: Design, status: Status) -> tuple[str, .
     return tuple(sorted({*resolve_target(target, design, status, record_candidates), *candidates}))
 
 
-def target_descriptions() -> dict[str, str]:
-    """Return the description of every target, by its name."""
-    return {
-        **{name: f"The {target.description}" for name, target in _LEADER_TARGETS.items()},
-        **{name: f"A {target.description}" for name, target in _FOLLOWER_TARGETS.items()},
-        **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _RESOLVERS.items()},
-        "zone:NAME": "every host of a zone",
-        "NAME, host:NAME": "that host",
-        "LAYER:WORD": "the same target in another layer, if there are several of a kind: newsdb:leader",
-        "WORD+WORD": "both targets, on two different hosts",
-    }
-
-
 def is_target_possible(target: str, design: Design) -> bool:
     """Return whether a design has the layers that a target refers to. Even then, the target may match no host."""
     return all(_has_layer_for(part.strip(), design) for part in target.split("+"))
@@ -336,7 +323,6 @@ def _resolve_other(context: _TargetContext) -> tuple[str, ...]:
     return _pick_host(context, least_busy_hosts, "without a leading role")
 
 
-# The first line of each function's docstring describes its target; see `target_descriptions`.
 _RESOLVERS: dict[str, Callable[[_TargetContext], tuple[str, ...]]] = {
     "cache_shard": _resolve_cache_shard,
     "vip_holder": _resolve_vip_holder,
