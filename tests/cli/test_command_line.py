@@ -327,7 +327,7 @@ def test_the_list_of_verbs_loads_none_of_them() -> None:
     )
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("common", "dispatch", "ownership", "show_version", "verbs")}
+    light = {f"{PACKAGE}.{name}" for name in ("common", "dispatch", "encoding", "ownership", "show_version", "verbs")}
     light |= {PACKAGE, "holdfast.views", "holdfast.views.terminal"}
     assert {each for each in modules if project.layer(each) not in ("", "model")} == light
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

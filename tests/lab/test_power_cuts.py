@@ -165,7 +165,7 @@ def release(campaign: Campaign, case: Case, _record: Record) -> Command:
         late = (host for host in cluster.hosts if cluster.inside(host, *live) != page)
         return ", ".join(f"{host} has another release" for host in late)
 
-    return Command(("release", case.till.app, "-y"), range(4), 2.0, "changing ", undone)
+    return Command(("release", "--app", case.till.app, "-y"), range(4), 2.0, "changing ", undone)
 
 
 def apply(campaign: Campaign, case: Case, _record: Record) -> Command:

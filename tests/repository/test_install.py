@@ -102,7 +102,7 @@ def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, tmp_path: Path)
     holdfast, folder = tmp_path / "holdfast", tmp_path / "shop"
     folder.mkdir()
     assert run(folder, holdfast, "--version").split() == ["holdfast", __version__]
-    for command in ("init", "check", "render files", "describe design.html"):
+    for command in ("init", "check", "show config files", "show design design.html"):
         run(folder, holdfast, *command.split())
     assert any((folder / "files").rglob("nginx.conf"))
     assert "postgres" in (folder / "design.html").read_text()

@@ -92,7 +92,7 @@ def test_the_history_has_the_plans_of_others_and_a_stale_folder_overwrites_nothi
 
 def test_the_history_has_the_failures_of_others(desk: Desk) -> None:
     desk.machines["a"].unfit = desk.machines["a"].live
-    overtaken(desk, "restart", "--timeout", "1")
+    overtaken(desk, "app", "restart", "--timeout", "1")
     last = json.loads(desk.holdfast("show", "history", "-o", "json")[1])["runs"][-1]
     assert (last["command"], last["result"].partition(":")[0]) == ("restart app", "failed")
 
