@@ -13,7 +13,8 @@ def use_utf8() -> None:
     """Restart the interpreter in UTF-8 mode, unless it uses UTF-8 already. That mode cannot be set later."""
     if not sys.flags.utf8_mode and codecs.lookup(sys.getfilesystemencoding()).name != "utf-8":
         options = ("-Xutf8", f"-X{_TERMINAL_OPTION}={sys.stdout.encoding}")
-        os.execv(sys.executable, [sys.executable, *options, *map(_encode_argument, sys.orig_argv[1:])])  # noqa: S606
+        argv = (sys.executable, *options, *sys.orig_argv[1:])
+        os.execv(sys.executable, list(map(_encode_argument, argv)))  # noqa: S606
     terminal = sys._xoptions.get(_TERMINAL_OPTION)
     for stream in (sys.stdout, sys.stderr):
         # Print a question mark, not a traceback, for characters that the terminal cannot encode.
