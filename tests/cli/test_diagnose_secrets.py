@@ -1,5 +1,6 @@
 """`diagnose` prints no secret, whichever way its text comes from a server."""
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -89,3 +90,7 @@ def test_a_past_outage(
     printed = capsys.readouterr().out
     assert "What happened first" in printed or '"first": {' in printed
     assert "MARKER" not in printed
+    if output is Format.JSON:
+        data = json.loads(printed)
+        assert data.keys() == {"schema_version", "first", "others", "followed", "noticed", "errors"}
+        assert data["first"].keys() == {"at", "host", "what", "remedy", "line", "times"}

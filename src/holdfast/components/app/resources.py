@@ -44,8 +44,7 @@ class ResourceOptions(ServiceOptions):
         default=None,
         ge=1024,
         le=65535,
-        description="Port on the hosts that is forwarded to an image's `port`. It has the same default as `port`. "
-        "Set it on a new layer if that default is already in use.",
+        description="Port on the hosts that is forwarded to an image's `port`. It has the same default as `port`.",
     )
     memory_limit: MemoryLimit = Field(
         default="",
