@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from holdfast.components.app.spec import port_of
+from holdfast.model.terms import EDGE_CACHE_PROGRAM
 from tests.support.http_cases import CASES, HTML, JSON, PUBLIC, STRONG, TEXT, Case, answering, asking
 from tests.support.lab.cluster import own_cluster
 
@@ -284,6 +285,27 @@ def test_a_release_ends_what_is_cached_but_open_tabs_keep_their_scripts(site):
     site.holdfast("release", "rollback", "-y", "--app", "app")
     assert contents("app.js", "immutable.js") == {b"one"}
     assert {script("app.js", f"If-Modified-Since: {new_time}").status for _ in range(9)} == {200}
+
+
+def test_a_copy_stands_in_only_if_no_way_leads_to_the_application(site):
+    case = Case(answer={"headers": [TEXT, PUBLIC], "clock": "stand-in"}, destination="image")
+    old = one(site, "app", case).content
+    site.inside("a", EDGE_CACHE_PROGRAM, "expire", "app")
+    try:
+        site.inside("a", "systemctl", "stop", "haproxy")
+        assert one(site, "app", case).content != old
+        assert (
+            one(site, "app", Case(method="POST", body_bytes=100_000)).saw["body"]
+            == hashlib.md5(b"b" * 100_000).hexdigest()
+        )
+        site.inside("b", "systemctl", "stop", "haproxy")
+        revalidation = replace(case, headers=('If-None-Match: "other"',))
+        assert [response.content for response in ask(site, "app", [case, revalidation])] == [old, old]
+        assert one(site, "app", Case(destination="image")).status == 502
+    finally:
+        for host in "ab":
+            site.inside(host, "systemctl", "start", "haproxy")
+        site.ready()
 
 
 def test_a_release_or_a_purge_ends_cached_pages(site):

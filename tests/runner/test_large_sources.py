@@ -185,9 +185,9 @@ def test_the_time_of_a_release_advances_only_when_it_goes_live(tmp_path):
     store = Releases(tmp_path / "store")
     old, new = "a" * 64, "b" * 64
 
-    def has_advanced(*history):
+    def has_advanced(*history, is_undo=False):
         os.utime(store.archive_path(history[-1]), (1, 1))
-        store.set_history("app", history)
+        store.set_history("app", history, is_undo)
         return store.archive_path(history[-1]).stat().st_mtime > 1
 
     for digest in (old, new):
@@ -198,3 +198,4 @@ def test_the_time_of_a_release_advances_only_when_it_goes_live(tmp_path):
         True,
         True,
     ]
+    assert [has_advanced(old, new), has_advanced(old, is_undo=True)] == [True, False]

@@ -1,5 +1,7 @@
 """The HTTP headers that every proxy between the edge and an application must treat alike."""
 
+from itertools import product
+
 # Some programs recognise these headers only as spelled here. By default proxies lowercase all header names.
 HEADER_SPELLINGS = (
     *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
@@ -14,3 +16,12 @@ REMOVED_HEADERS = (
     *("Forwarded", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Scheme", "X-Forwarded-Server"),
     *("X-Forwarded-Ssl", "X-Forwarded-Uri", "X-Original-Url", "X-Rewrite-Url", "Proxy"),
 )
+# No other spelling of these may reach an application.
+RESERVED_HEADERS = (*REPLACED_HEADERS, *REMOVED_HEADERS, "Content-Length", "Transfer-Encoding")
+
+
+def look_alikes(name: str) -> list[str]:
+    """Return the spellings of a header's name with underscores, which many frameworks take for that header."""
+    first, *words = name.split("-")
+    spellings = (first + "".join(rest) for rest in product(*((f"-{word}", f"_{word}") for word in words)))
+    return [spelling for spelling in spellings if spelling != name]

@@ -172,11 +172,11 @@ class Releases:
         if release_by_layer:
             self.prune()
 
-    def set_history(self, layer: str, history: tuple[str, ...]) -> None:
+    def set_history(self, layer: str, history: tuple[str, ...], is_undo: bool = False) -> None:
         """Replace a layer's release history. The last entry of ``history`` becomes the live release.
 
         No archive is removed from the store. A layer's very first release is provisional: it does not count as live
-        until `mark_live` is called.
+        until `mark_live` is called. ``is_undo`` means that the release has stayed live on some hosts.
         """
         file = release_file(self.folder, layer)
         record: dict[str, Any] = {"digest": history[-1], "line": list(history)}
@@ -184,7 +184,8 @@ class Releases:
             record[TRIED_KEY] = True
         # An archive's time becomes that of its files on all servers. It must advance in a rollback too.
         former_digests = split_release_name(_read_record(file).get("digest", ""))
-        for digest in {*split_release_name(history[-1])} & self.stored_digests() - {*former_digests}:
+        new_digests = {*split_release_name(history[-1])} - {*former_digests}
+        for digest in () if is_undo else new_digests & self.stored_digests():
             os.utime(self._path(digest))
         # A new record gets these marks, and an existing one keeps those that it has.
         for key in (AFTER_1_0_KEY, AFTER_1_1_KEY):

@@ -189,7 +189,7 @@ def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) 
     if not history:
         raise RunError("there is no earlier release to go back to")
     print_error(f"going back to {history[-1][:12]}")
-    Releases.beside(cluster.file).set_history(layer, history)
+    Releases.beside(cluster.file).set_history(layer, history, is_undo=True)
     previous_cluster = _cluster_with_release(
         cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.excluded_hosts)
     )

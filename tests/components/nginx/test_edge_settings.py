@@ -75,19 +75,15 @@ def test_one_client_may_leave_four_gigabytes_here(size: str, count: int) -> None
 @pytest.mark.parametrize(
     ("request_", "size"),
     [
-        *(
-            (f"::{protocol}:{method}", "$http_content_length")
-            for protocol in ("", "h2")
-            for method in ("GET", "DELETE")
-        ),
+        *((f"::{protocol}:{method}", "$content_length") for protocol in ("", "h2") for method in ("GET", "DELETE")),
         *((each, "unknown") for each in (":chunked::GET", ":chunked::FOO", "::h2:POST")),
-        ("260000000:::GET", "$http_content_length"),
+        ("260000000:::GET", "$content_length"),
     ],
 )
 def test_a_body_counts_whatever_the_method(request_: str, size: str) -> None:
     rules = conf().partition(" $body_size {")[2].partition("}")[0]
     found = (word for pattern, word in re.findall(r'"~(.*)" (\w+);', rules) if re.search(pattern, request_))
-    assert next(found, "$http_content_length") == size
+    assert next(found, "$content_length") == size
 
 
 def test_all_clients_together_may_leave_four_gigabytes_on_the_disk() -> None:

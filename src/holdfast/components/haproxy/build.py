@@ -11,7 +11,7 @@ from itertools import combinations
 from holdfast.components.haproxy import modes, relays, services, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
-from holdfast.model.headers import HEADER_SPELLINGS, REMOVED_HEADERS, REPLACED_HEADERS
+from holdfast.model.headers import HEADER_SPELLINGS, RESERVED_HEADERS
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
 from holdfast.model.ports import CACHE_ROUTE_SLOTS
@@ -301,8 +301,7 @@ def _modes_lua_file() -> File:
 
 
 def _headers_lua_file() -> File:
-    reserved_headers = (*REPLACED_HEADERS, *REMOVED_HEADERS, "Content-Length", "Transfer-Encoding")
-    text = render(__package__, "headers.lua.j2", reserved_headers=reserved_headers)
+    text = render(__package__, "headers.lua.j2", reserved_headers=RESERVED_HEADERS)
     return File(HEADERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 

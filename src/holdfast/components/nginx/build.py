@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import asdict, replace
 from functools import partial
+from itertools import chain
 
 from holdfast.components.nginx import listeners
 from holdfast.components.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
@@ -11,7 +12,7 @@ from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, certificate_names
 from holdfast.model.component import FIREWALL_TABLES, Binding, Context, Declaration, Drain, Need, Offer
 from holdfast.model.domains import is_wildcard
-from holdfast.model.headers import REMOVED_HEADERS
+from holdfast.model.headers import REMOVED_HEADERS, RESERVED_HEADERS, look_alikes
 from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.member import Member
 from holdfast.model.parts import (
@@ -271,7 +272,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "stream_idle_s": STREAM_IDLE_S,
         "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
         "sockets": local_balancer.offer.terms.sockets,
-        "removed_headers": REMOVED_HEADERS,
+        "removed_headers": (*REMOVED_HEADERS, *chain(*map(look_alikes, RESERVED_HEADERS))),
         "modes_dir": local_balancer.offer.terms.modes_dir,
         "page_caches": page_lifetimes_s,
         # Only nginx may connect to this port, on any loopback address.

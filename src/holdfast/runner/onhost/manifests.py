@@ -17,7 +17,7 @@ from pathlib import Path
 
 from holdfast.host import files
 from holdfast.runner.onhost.archives import touch_tree
-from holdfast.runner.onhost.pieces import BUNDLES
+from holdfast.runner.onhost.pieces import BUNDLES, PIECES
 from holdfast.runner.onhost.protocol import Data
 
 MANIFESTS = ".manifests"
@@ -71,7 +71,9 @@ def mark_intact(folder: Path) -> None:
 
 def set_file_times(folder: Path, time_s: int) -> None:
     """Give all files of an intact directory one time of modification."""
-    if folder.stat().st_mtime != time_s and find_damaged_files(folder) == []:
+    # Releases that came in pieces share files, so another one may have changed their times.
+    is_done = folder.stat().st_mtime == time_s and not files.is_file(folder / PIECES)
+    if not is_done and find_damaged_files(folder) == []:
         touch_tree(folder, time_s)
         mark_intact(folder)
 

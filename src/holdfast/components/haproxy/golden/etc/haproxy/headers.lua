@@ -24,7 +24,8 @@ local function dashed(name)
   return (name:gsub("%W", "-"))
 end
 
--- To many frameworks, X_Forwarded_For is X-Forwarded-For. A name that is no token could be read in several ways.
+-- The edge removes X_Forwarded_For, but to some frameworks X.Forwarded.For is the same header too.
+-- A name that is no token could be read in several ways.
 core.register_action("clean_header_names", { "http-req" }, function(txn)
   for name in pairs(txn.http:req_get_headers()) do
     if name ~= dashed(name) and RESERVED[dashed(name)] or name:find("[^%w!#$%%&'*+.^_`|~-]") then
