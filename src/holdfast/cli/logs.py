@@ -22,7 +22,7 @@ from holdfast.views.terminal import show
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
 AGE_SUFFIXES = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
-SERVICE_FILE = re.compile(r"/etc/systemd/system/([^/@]+\.service)")
+SERVICE_FILE = re.compile(r"/etc/systemd/system/([^/@]+(-job-[^/@]+@)?\.service)")
 
 
 def logs(
@@ -96,7 +96,8 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     units = {part.name for part in parts if isinstance(part, Unit) and part.running}
     # Scheduled jobs, and workers that run on one host at a time, are started by other units. The design has no
     # `Unit` for them, so they are found by their unit files.
-    units |= {match[1] for part in parts if isinstance(part, File) and (match := SERVICE_FILE.fullmatch(part.path))}
+    matches = (SERVICE_FILE.fullmatch(part.path) for part in parts if isinstance(part, File))
+    units |= {match[1].replace("@", "@*") for match in matches if match}
     if not units:
         known_names = sorted({*design.spec.layers, *(member.component for member in design.members)})
         raise UsageError(f"--app {name}: no layer or component has that name; known: {', '.join(known_names)}")

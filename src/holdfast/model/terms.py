@@ -82,12 +82,14 @@ class LocalSqlTerms(Terms):
     """A router through which clients on the same host reach a database.
 
     The port of the offer leads to the leader, and ``replica_port`` to the replicas. ``plain_ports`` holds two more
-    ports with the same destinations for clients without TLS; it is empty if no application needs them.
+    ports with the same destinations for clients without TLS; it is empty if no application needs them. ``unit``
+    runs the router; at a shutdown, clients stop before it.
     """
 
     kind: ClassVar[str] = "local-sql"
     replica_port: int
     plain_ports: tuple[int, ...] = ()
+    unit: str = ""
 
     @property
     def extra_ports(self) -> tuple[int, ...]:
@@ -95,10 +97,12 @@ class LocalSqlTerms(Terms):
         return (self.replica_port, *self.plain_ports)
 
 
+@dataclass(frozen=True, slots=True)
 class LocalCacheTerms(Terms):
-    """A route to a cache's primary, for clients on the same host."""
+    """A route to a cache's primary, for clients on the same host. ``unit`` is as in `LocalSqlTerms`."""
 
-    kind = "local-cache"
+    kind: ClassVar[str] = "local-cache"
+    unit: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,6 +40,7 @@ class Code(Enum):
     RELEASE_UNVERIFIED = "the files of a release have not been checked against a manifest"
     INSTANCE_MOVED = "an application with `single: true` kept exiting on this host, and has moved to another"
     SQLITE_ON_SHARED_VOLUME = "an application keeps an SQLite database in a shared folder"
+    WORK_KILLED = "a request, worker or job of an application was killed before it had finished"
     JOB_FAILED = "the last run of a scheduled job failed"
     JOB_INTERRUPTED = "the last run of a scheduled job was interrupted"
     JOB_OVERRAN = "a scheduled job was still running when it was due again"

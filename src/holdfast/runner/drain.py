@@ -8,6 +8,7 @@ from holdfast.design.design import Design
 from holdfast.model.component import Drain
 from holdfast.model.member import Member
 from holdfast.model.probes import State
+from holdfast.model.spec import ApplicationOptions
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
@@ -29,6 +30,11 @@ def find_drains(ctx: RunContext, member: Member) -> dict[Member, Drain]:
 
 async def drain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients stop using a member. Raises RunError."""
+    context = ctx.design.contexts[member]
+    options = context.layer.options
+    # An application's only server must go on serving while its workers finish their jobs.
+    if isinstance(options, ApplicationOptions) and options.queues_jobs and len(context.peers) == 1:
+        return
     if drains := {client: drain for client, drain in find_drains(ctx, member).items() if drain.drain_argv}:
         ctx.report(f"draining {member.name}")
         await asyncio.gather(

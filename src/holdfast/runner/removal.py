@@ -54,7 +54,9 @@ async def stop_member(
     request = RetireRequest(
         vault=ctx.vault_id, member=member.name, keep=list(kept_units), discard=list(folders_to_delete)
     )
-    await ctx.ask(member.host, RETIRE, request)
+    answer = await ctx.ask(member.host, RETIRE, request)
+    for note in answer.get("notes", ()):
+        ctx.report(f"{member.host}: {note}")
 
 
 async def clear_leaving_host(ctx: RunContext, host: str) -> None:

@@ -2,15 +2,17 @@
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading
+from holdfast.model.task import Task
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import members_in_roles, refuse_unknown_leader
+from holdfast.runner.gate import members_in_roles, refuse_unknown_leader, wait_until_idle
 from holdfast.runner.lock import locked
-from holdfast.runner.operation import Operation
+from holdfast.runner.operation import Action, Operation
 from holdfast.views.terminal import say
 from holdfast.workflows.changes import show_and_perform
 from holdfast.workflows.clusters import site_in_charge
@@ -80,8 +82,13 @@ def make_switchover_operation(
     if engine.leading.switchover is None or not leaders:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
     context = design.contexts[leaders[0]]
-    steps = () if context.host.name == to_host else (engine.leading.switchover(context, to_host),)
-    return Operation(switchover_command(context.layer.name, to_host), steps)
+    steps: list[Action | Task] = []
+    if context.host.name != to_host:
+        if readings[leaders[0]].restart_waits_s:
+            wait = partial(wait_until_idle, member=leaders[0])
+            steps.append(Action(wait, "wait for running jobs", "the move would stop them"))
+        steps.append(engine.leading.switchover(context, to_host))
+    return Operation(switchover_command(context.layer.name, to_host), tuple(steps))
 
 
 def switchover_command(layer: str, to_host: str) -> str:

@@ -330,7 +330,8 @@ def test_the_first_page_of_a_php_site_is_looked_at_before_the_next_server_gets_a
     def asked(text: str) -> list[str]:
         made = design(text)
         member = Member("app", "a")
-        return [probe.collect.options["url"] for probe in made.components["app"].probes(made.contexts[member])]
+        *web_probes, _interruptions = made.components["app"].probes(made.contexts[member])
+        return [probe.collect.options["url"] for probe in web_probes]
 
     assert asked(PHP) == ["http://10.5.0.1:8000/healthz", "http://10.5.0.1:8000/"]
     # The site has a path of its own for that.

@@ -54,7 +54,7 @@ def test_only_a_single_application_has_a_leader() -> None:
 
 def read(**changes: object) -> Reading:
     design = build_design(TEXT)
-    probe, _sqlite = design.components["app"].probes(design.contexts[MEMBER])
+    probe, *_reports = design.components["app"].probes(design.contexts[MEMBER])
     return reading_of(probe, STATUS | changes)
 
 

@@ -40,7 +40,7 @@ def test_no_unit_has_the_variables_in_its_own_environment(options: str) -> None:
     design = make_design(build_spec(cluster_file(f"edge: {{}}, {app}, database: {{}}", hosts="a")))
     parts = design.parts[design.members_of("app")[0]]
     units = [part.content for part in parts if isinstance(part, File) and part.path.endswith(".service")]
-    assert sum("/etc/holdfast/app.env" in unit for unit in units) == 3
+    assert sum("/etc/holdfast/app.env" in unit for unit in units) == 4
     assert not any("EnvironmentFile" in unit or "MARKER" in unit for unit in units)
 
 

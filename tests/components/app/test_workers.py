@@ -1,21 +1,24 @@
 """What an application runs beside its web server: on every host, or on one at a time."""
 
 import json
+import os
 import threading
-from datetime import UTC, datetime, timedelta
+import time
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from holdfast.components.app.readings import read_single_workers, read_worker_states
-from holdfast.components.app.service import single
+from holdfast.components.app.readings import read_interruptions, read_single_workers, read_worker_states
+from holdfast.components.app.service import calendars, jobs, single
 from holdfast.components.app.service.guard_base import GuardSettings, Job, systemctl
 from holdfast.components.app.service.instance import LockPolicy
-from holdfast.components.app.service.single import end_record, next_due, start_record
+from holdfast.components.app.service.jobs import first_due, start_record
 from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
+from holdfast.host import interruptions
 from holdfast.host.errors import HostError
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
@@ -33,7 +36,7 @@ def test_what_runs_once_is_started_by_the_guard_only() -> None:
     units = {part.name for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
     assert units == {"app.service", "app-worker-mail.service", "app-single.service"}
     found = files(made)
-    assert "Wants=app-worker-import.service app-job-clean.timer\n" in found["app-single.target"]
+    assert "Wants=app-worker-import.service app-scheduler.service\n" in found["app-single.target"]
     for name in ("app-worker-import.service", "app-job-clean.service"):
         assert "PartOf=app-single.target\n" in found[name]
         assert "[Install]" not in found[name]
@@ -107,13 +110,13 @@ def test_one_that_ends_again_and_again_is_called_ill() -> None:
 
 def test_each_says_how_long_it_needs_to_end() -> None:
     """A worker is told to end and gets that time; a job is waited for before anybody tells it."""
-    text = TEXT.replace("mail.py", "mail.py, stop_within: 5min").replace('"03:00"', '"03:00", stop_within: 2h')
+    text = TEXT.replace("mail.py", "mail.py, stop_within: 20min").replace('"03:00"', '"03:00", stop_within: 2h')
     made = design(text)
     found = files(made)
-    assert "TimeoutStopSec=300\n" in found["app-worker-mail.service"]
+    assert "stop-program program app 1200 0 " in found["app-worker-mail.service"]
     assert json.loads(found["settings.json"])["jobs"]["clean"]["stop_within_s"] == 7200
     patience = {part.timeout_s for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
-    assert patience == {420.0}
+    assert patience == {120 + 1200 + 2 * 60}
     with pytest.raises(SpecError, match="a time such as 30s, 5min or 2h"):
         design(text.replace("2h", "2 days"))
     assert read_single_workers(told(busy={"clean": 7200})).restart_waits_s == {"job clean": 7200.0}
@@ -127,21 +130,10 @@ def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize(("result", "again"), [("stopped", True), ("success", False), ("exit-code", False)])
-def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
-    monkeypatch: pytest.MonkeyPatch, result: str, again: bool
-) -> None:
-    monkeypatch.setattr(single, "next_due", lambda *_: datetime.max.replace(tzinfo=UTC))
+def test_a_job_that_a_release_cut_off_runs_again_right_after_it(result: str, again: bool) -> None:
+    now = datetime(2026, 12, 24, 4, tzinfo=UTC)
     last = {"began": "x", "ended": "y", "due": "2026-12-24T03:00:00+00:00", "host": "a", "result": result}
-
-    class Store:
-        def read(self, _name: str) -> str:
-            return json.dumps(last)
-
-        def write(self, _name: str, _text: str) -> None:
-            """Nobody asks for it."""
-
-    settings = GuardSettings("k", "a", "", [], "t", [], {"clean": Job("03:00", "app-job-clean.service", 60)})
-    assert single.find_overdue_jobs(Store(), settings) == (["app-job-clean.service"] if again else [])  # type: ignore[arg-type]
+    assert (first_due(last, "03:00 UTC", now) <= now) == again
 
 
 @pytest.mark.parametrize(("held", "answer_s", "starts"), [(True, 1, True), (False, 1, False), (True, 8, False)])
@@ -157,27 +149,63 @@ def test_workers_start_only_under_a_fresh_lease(
     assert ("start" in verbs) == starts
 
 
-def test_a_missed_time_is_known(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """As systemd-analyze of Debian 13 prints it."""
-    program = tmp_path / "systemd-analyze"
-    said = "Normalized form: *-*-* 03:00:00\\n    Next elapse: Thu 2026-12-24 03:00:00 UTC\\n"
-    program.write_text(f"#!/bin/sh\nprintf '{said}'\n")
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-    assert next_due("03:00", datetime(2026, 12, 23, 12, tzinfo=UTC)).isoformat() == "2026-12-24T03:00:00+00:00"
-
-
-def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A job of every full hour, whose host died, and which then took longer than an hour."""
-    monkeypatch.setattr(single, "next_due", lambda _, after: after.replace(minute=0) + timedelta(hours=1))
-    eight, nine, eleven = (datetime(2026, 12, 24, *time, tzinfo=UTC) for time in ((8, 0), (9, 7), (11, 9)))
-    late = start_record({"due": eight.isoformat()}, "hourly", nine)
-    assert late["late_s"] == 7 * 60
-    end = late | end_record(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
+def test_a_missed_time_is_made_up_and_reported() -> None:
+    """A job of every full hour, whose host died. It then takes longer than an hour."""
+    eight, nine, eleven = (datetime(2026, 12, 24, *time, tzinfo=UTC) for time in ((8, 0), (9, 7), (11, 0)))
+    assert first_due({"due": eight.isoformat()}, "hourly UTC", nine) < nine
+    late = start_record({"due": eight.isoformat()}, "hourly UTC", nine)
+    end = late | {"ended": "2026-12-24T10:30:00+00:00", "result": "success", "status": "0", "host": "a"}
     assert read_single_workers(told(jobs={"clean": end})).warning == (
-        "job clean was still running when its next run was due at 2026-12-24 10:00 UTC; "
         "job clean started 7 min late, at 2026-12-24 09:07 UTC"
     )
-    well = start_record(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))
-    assert well["late_s"] == 0
-    assert "left_out" not in end_record(well, "hourly", datetime(2026, 12, 24, 10, 1, tzinfo=UTC))
+    assert start_record(end, "hourly UTC", eleven)["late_s"] == 0
+
+
+@pytest.mark.parametrize(
+    ("calendar", "after", "expected"),
+    [
+        ("02:30 Europe/Berlin", "03-27 00:00", ["03-27 01:30", "03-28 01:00", "03-29 00:30"]),
+        ("02:30 Europe/Berlin", "10-30 00:00", ["10-30 00:30", "10-31 00:30", "11-01 01:30"]),
+        ("02:30 Europe/Berlin", "10-31 01:10", ["11-01 01:30"]),
+        ("Sun 02,03:15 Europe/Berlin", "03-27 00:00", ["03-28 01:00", "03-28 01:15", "04-04 00:15"]),
+        ("*:30 Europe/Berlin", "03-28 00:00", ["03-28 00:30", "03-28 01:30", "03-28 02:30"]),
+        ("*:30 Europe/Berlin", "10-30 23:00", ["10-30 23:30", "10-31 00:30", "10-31 01:30", "10-31 02:30"]),
+        ("0/2:30 Europe/Berlin", "03-27 23:45", ["03-28 02:30"]),
+        ("minutely", "10-31 00:58", ["10-31 00:59", "10-31 01:00", "10-31 01:01"]),
+        ("02:30", "03-27 12:00", ["03-28 01:00"]),
+        ("daily America/Santiago", "09-04 12:00", ["09-05 04:00", "09-06 03:00"]),
+        ("02:15 Australia/Lord_Howe", "10-02 00:00", ["10-02 15:30"]),
+        ("02:30:10.5 UTC", "03-27 12:00", ["03-28 02:30", "03-29 02:30"]),
+        ("2020-01-01 02:30", "03-27 12:00", ["12-31 23:59"]),
+    ],
+)
+def test_jobs_run_as_under_cron_when_the_clocks_change(monkeypatch, calendar, after, expected):
+    """Times are those of 2027 in UTC. The host's zone is that of Berlin."""
+    monkeypatch.setattr(calendars, "HOST_ZONE_FILE", Path("/usr/share/zoneinfo/Europe/Berlin"))
+    due = datetime.fromisoformat(f"2027-{after}+00:00")
+    assert [f"{(due := calendars.next_due(calendar, due)):%m-%d %H:%M}" for _ in expected] == expected
+
+
+@pytest.mark.parametrize(
+    ("busy", "is_lingering", "started"),
+    [(0, False, ["j.service"]), (1, False, []), (1, True, ["j@2.service"]), (jobs.RUNS_MAX, True, [])],
+)
+def test_only_a_running_command_holds_up_the_next_run(monkeypatch, busy, is_lingering, started):
+    units, calls = ["j.service", *(f"j@{number}.service" for number in range(2, 11))], []
+    monkeypatch.setattr(jobs, "list_busy_units", lambda _: units[:busy])
+    monkeypatch.setattr(jobs, "_is_lingering", lambda _: is_lingering)
+    monkeypatch.setattr(jobs, "systemctl", lambda *words: calls.append(words[-1]))
+    assert (jobs.start_job(Job("daily", "j.service", 60)), calls) == (bool(started), started)
+
+
+def test_status_shows_the_notes_that_no_command_has_shown(monkeypatch, tmp_path):
+    monkeypatch.setattr(interruptions, "FOLDER", tmp_path)
+    for subject, age_s in (("old", 4 * 86400), ("patched", 3600), ("job.overran", 3600), ("released", 0)):
+        interruptions.record("app", subject, f"{subject} text")
+        os.utime(tmp_path / "app" / subject, (0, time.time() - age_s))
+    assert interruptions.take(time.time() - 60) == ["released text"]
+    warnings = read_interruptions(interruptions.collect("app")).warnings
+    assert {code.name: text.partition("UTC, ")[2] for code, text in warnings.items()} == {
+        "WORK_KILLED": "patched text",
+        "JOB_OVERRAN": "job.overran text",
+    }

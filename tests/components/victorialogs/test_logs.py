@@ -101,6 +101,7 @@ def test_an_application_includes_its_jobs_and_single_workers() -> None:
     background = "schedule: {bill: {at: daily, command: x}}, workers: {mail: {command: x, single: true}}"
     design = build_design(cluster_file(f"database: {{}}, app: {{source: x, command: x, {background}}}"))
     assert {"app.service", "app-job-bill.service", "app-worker-mail.service"} <= set(units_of(design, "app"))
+    assert "app-job-bill@*.service" in units_of(design, "app")
 
 
 def test_lines_are_found_by_layer_component_or_not_at_all() -> None:

@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from holdfast.components.app.background import site_stop_s
 from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
 from holdfast.components.app.containers import CONTAINER_PACKAGES, PODMAN, as_container_root, podman_files
 from holdfast.components.app.environment import (
@@ -23,7 +24,6 @@ from holdfast.components.app.shared_folders import (
     sqlite_parts,
 )
 from holdfast.components.app.spec import (
-    WEB_STOP_S,
     AppOptions,
     app_data_dir,
     app_name,
@@ -50,6 +50,7 @@ from holdfast.components.app.units import (
     ports_drop_in,
     render_app_unit,
     render_runner_script,
+    stopping_parts,
     variables_program,
 )
 from holdfast.components.app.volumes import SEED_STALL_S, settings_path, volume_parts
@@ -179,6 +180,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _environment_file_part(context),
         *((*podman_files(), *volume_parts(context.spec, layer)) if options.image else ()),
         container_program(context, PODMAN) if options.image else variables_program(),
+        *stopping_parts(context),
         *memory_limit_parts(context),
         File(program_path(layer, "run"), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
@@ -212,7 +214,8 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     layer, options = context.layer, AppOptions.of(context.layer)
     title = "The application" if layer.name == "app" else f"The application {layer.name}"
     # A web server may exit while its database is down. It is restarted after a short delay, as visitors are waiting.
-    role = UnitRole(f"{title} (by Holdfast)", stop_s=WEB_STOP_S, max_restart_delay="10s", is_web_server=True)
+    stop_times_s = options.stop_s, site_stop_s(options.stop_within)
+    role = UnitRole(f"{title} (by Holdfast)", *stop_times_s, max_restart_delay="2s", is_web_server=True)
     command = options.command or ("" if options.image else program_path(layer, "php"))
     if options.single:
         instance_role = replace(role, part_of=single_target_name(layer), is_single=True)
@@ -224,10 +227,9 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
         )
         # The main unit then runs no program of the application.
         command = "true"
-        role = UnitRole(f"Prepare this host to run {app_name(layer)}", stop_s=10, only_prepares=True)
+        role = UnitRole(f"Prepare this host to run {app_name(layer)}", stop_s=10, site_stop_s=10, only_prepares=True)
     yield systemd_unit(app_unit(layer), render_app_unit(context, app_unit(layer), command, role))
     yield ports_drop_in(context, web_unit(layer))
-    yield File(program_path(layer, "ended"), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755)
     sharing_check = sharing_check_command(context)
     checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:

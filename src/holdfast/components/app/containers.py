@@ -31,6 +31,8 @@ from holdfast.model.templates import render
 from holdfast.model.volumes import container_root_prefix, id_map_options, unpack_options
 
 CONTAINER_PACKAGES = ("catatonit", "podman")
+# The init of containers, and its interpreter, which is mounted because an image may have no shell.
+INIT_PROGRAM, INIT_BASH = f"{LIBRARY}/container-init", "/run/holdfast-bash"
 PODMAN = "/usr/bin/podman --events-backend=none"
 IMAGE_CHECK_UNIT = "holdfast-image-check.service"
 # These suffixes distinguish an image archive from a Containerfile.
@@ -112,15 +114,19 @@ def podman_files() -> Iterator[File]:
     yield File(f"{_HOOKS_DIR}/holdfast.json", json.dumps(hook) + "\n")
 
 
-def container_command(context: Context, name: str, command: str, *, is_web_server: bool) -> str:
-    """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
+def container_command(context: Context, name: str, command: str, *, is_web_server: bool, linger_s: int) -> str:
+    """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``.
+
+    For ``linger_s``, see `supervise.sh.j2`.
+    """
     directory = current_release(context.layer)
     # The container writes its output to pipes, which podman forwards. With --log-driver=passthrough it would get the
     # journal's socket instead. A socket cannot be opened as /dev/stderr, so Apache, nginx and PHP would not start.
     arguments = (f"--name={name}", "--replace", "--log-driver=none", f"oci:{directory}", *shlex.split(command))
     run_command = podman_run_command(context, is_web_server=is_web_server)
     variables = f"--annotation={ENVIRONMENT_ANNOTATION}={environment_file(context.layer)}"
-    return " ".join((run_command, *container_options(context), variables, *map(shlex.quote, arguments)))
+    linger = f"--env=HOLDFAST_LINGER_S={linger_s}"
+    return " ".join((run_command, *container_options(context), variables, linger, *map(shlex.quote, arguments)))
 
 
 def unpack_command(layer: Layer) -> str:
@@ -155,6 +161,8 @@ def container_options(context: Context) -> Iterator[str]:
     data_dir = app_data_dir(context.layer)
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--cgroups=disabled", f"--hooks-dir={_HOOKS_DIR}")
+    # Podman's own init exits with the command, and the kernel then kills all other processes of the container.
+    yield from (f"--init-path={INIT_PROGRAM}", f"--volume=/usr/bin/bash-static:{INIT_BASH}:ro")
     first_id, _ = container_id_range(context.layer)
     yield from id_map_options(first_id)
     # These capabilities suffice for images that start as root, prepare their files and then switch to another user.

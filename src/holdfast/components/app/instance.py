@@ -24,8 +24,6 @@ from holdfast.model.warnings import Code
 
 # The longest time from the loss of the instance's host until another host has started the instance.
 TAKEOVER_S = 15
-# The limit for a planned move, including the graceful stop of workers.
-MOVE_TIMEOUT_S = 900
 
 
 def permit_file(layer: Layer) -> str:
@@ -83,7 +81,7 @@ def after_folder_opens(spec: Spec, layer: Layer, command: str) -> str:
     return f"/bin/sh -c {shlex.quote(script)} wait {command}"
 
 
-def move_task(context: Context, guard_command: tuple[str, ...], target_host: str) -> Task:
+def move_task(context: Context, guard_command: tuple[str, ...], target_host: str, timeout_s: float) -> Task:
     """Return the task that moves the instance from this host to ``target_host``.
 
     If ``target_host`` is "", any other host may take over.
@@ -111,5 +109,5 @@ def move_task(context: Context, guard_command: tuple[str, ...], target_host: str
         reason="the old instance ends before the new one starts",
         interruption="requests wait at the edge until the application has started",
         pending=select_pending,
-        timeout_s=MOVE_TIMEOUT_S,
+        timeout_s=timeout_s,
     )

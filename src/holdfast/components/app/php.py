@@ -77,6 +77,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         # Scripts owned by this user are never run. A staging copy is exempt, because its user owns its code.
         untrusted_owner="nobody" if is_staging else app_name(layer),
         is_staging=is_staging,
+        stop_s=options.stop_s,
     )
     apache_conf = render_template(
         "apache.conf.j2",
@@ -102,18 +103,22 @@ def php_parts(context: Context) -> Iterator[Part]:
         preload=f"{_config_folder(layer)}/uploads.php" if shared_paths else "",
         memory_command=f"{memory_budget.PROGRAM} {layer.name}",
         package_folders=[name for name in folders_in_code(layer) if options.package and name not in options.public],
+        locks_sessions=bool(cache_layers_by_variable(context.spec, layer)),
         htaccess_program=program_path(layer, "htaccess"),
     )
     yield File(program_path(layer, "php"), start_script, mode=0o755, unit=app_unit(layer), effect=Effect.RESTART)
 
 
 def _ini_parts(context: Context) -> Iterator[Part]:
-    """Yield PHP's ini file, and the extension that stores sessions in the cache if the site has a cache."""
+    """Yield PHP's ini file and scripts, and the extension that stores sessions in the cache if there is one."""
     layer, body_max = context.layer, context.spec.edge.max_body_size.upper()
     handler, path = _session_storage(context)
     if path:
         yield Package(f"php-{handler}", app_unit(layer), masked=True)
-    ini = render(__package__, "php.ini.j2", handler=handler, path=path or app_data_dir(layer), body_max=body_max)
+        yield _config_file(layer, "keep-locks.php", render(__package__, "keep-locks.php.j2"))
+    yield _config_file(layer, "complete-input.php", render(__package__, "complete-input.php.j2"))
+    path, folder = path or app_data_dir(layer), _config_folder(layer)
+    ini = render(__package__, "php.ini.j2", handler=handler, path=path, body_max=body_max, folder=folder)
     yield _config_file(layer, "php/holdfast.ini", ini)
 
 

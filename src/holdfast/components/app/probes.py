@@ -7,6 +7,7 @@ from holdfast.components.app.readings import (
     read_connection,
     read_health,
     read_instance,
+    read_interruptions,
     read_page,
     read_single_workers,
     read_sqlite_report,
@@ -43,9 +44,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
     web_probes = [health_probe]
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
+    collect_notes = Call("holdfast.host.interruptions:collect", {"application": context.layer.name})
+    reports = (*_sqlite_probes(context), Probe("interruptions", collect_notes, read_interruptions))
     if options.single:
-        return (_instance_probe(context, web_probes[-1]), *_sqlite_probes(context))
-    return (*web_probes, *_worker_probes(context.layer), *_sqlite_probes(context))
+        return (_instance_probe(context, web_probes[-1]), *reports)
+    return (*web_probes, *_worker_probes(context.layer), *reports)
 
 
 def _sqlite_probes(context: Context) -> Iterator[Probe]:

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -73,6 +74,15 @@ def read_sqlite_report(answer: Answer) -> Reading:
     return Reading(State.OK, warnings={Code.SQLITE_ON_SHARED_VOLUME: text})
 
 
+def read_interruptions(answer: Answer) -> Reading:
+    """Read the notes about killed work and left-out runs; see `host/interruptions.py`."""
+    warnings = []
+    for note in answer["notes"]:
+        code = Code.JOB_OVERRAN if note["subject"].endswith(".overran") else Code.WORK_KILLED
+        warnings.append((code, f"at {datetime.fromtimestamp(note['time'], UTC):%Y-%m-%d %H:%M} UTC, {note['text']}"))
+    return Reading(State.OK, warnings=by_code(warnings))
+
+
 def read_worker_states(output: Output) -> Reading:
     """Read systemd's states of the workers that run on every host."""
     if output.exit_code:
@@ -141,9 +151,10 @@ def _count_restarts(units: list[dict[str, str]]) -> dict[str, int]:
 
 
 def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
-    """Describe each worker that is not running. Jobs are skipped, because they are idle most of the time."""
+    """Describe each worker or scheduler that is not running. Jobs are skipped: they are mostly idle."""
     for unit in units:
-        if "-worker-" not in unit["Id"] or unit["ActiveState"] == "active":
+        is_scheduler = unit["Id"].endswith("-scheduler.service") and "-job-" not in unit["Id"]
+        if not (is_scheduler or "-worker-" in unit["Id"]) or unit["ActiveState"] == "active":
             continue
         if int(unit.get("NRestarts", 0)) > _RESTARTS_MAX:
             history = f"it has exited {unit['NRestarts']} times, most recently with status {unit['ExecMainStatus']}"
@@ -161,9 +172,6 @@ def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarnin
         if last_run.get("ended") and (last_run["result"] != "success" or last_run["status"] not in ("", "0")):
             failure = f"job {name} failed at {_format_time(last_run['began'])} on {last_run['host']}"
             yield Code.JOB_FAILED, f"{failure} (exit code {last_run['status']})"
-        if last_run.get("left_out"):
-            missed_start = _format_time(last_run["left_out"])
-            yield Code.JOB_OVERRAN, f"job {name} was still running when its next run was due at {missed_start}"
         if (late_s := int(last_run.get("late_s", 0))) >= _LATE_S:
             start = _format_time(last_run["began"])
             yield Code.JOB_DELAYED, f"job {name} started {late_s // 60} min late, at {start}"

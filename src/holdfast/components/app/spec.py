@@ -4,6 +4,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, ValidationInfo, ValidatorFunctionWrapHandler, field_validator
 
+from holdfast.components.app.background import JOB_STOP_S, Job, Worker, WorkerName, site_stop_s
 from holdfast.components.app.resources import HealthCheck, ResourceOptions
 from holdfast.model.domains import requestable_names
 from holdfast.model.fields import (
@@ -13,7 +14,6 @@ from holdfast.model.fields import (
     ImagePath,
     ImageVariable,
     PackageName,
-    Section,
     ShellCommand,
     Text,
     Variable,
@@ -34,11 +34,6 @@ WritableFolder = Annotated[str, matching(r"((^|/)[A-Za-z0-9_][A-Za-z0-9_.-]*)+",
 
 # The URL path that health checks request, unless the option ``health`` names another.
 DEFAULT_HEALTH_PATH = "/healthz"
-# How long the web server may take to exit after SIGTERM.
-WEB_STOP_S = 10
-# A restart waits for a running job, but only for a limited time. After that the job is stopped, and has this long to
-# exit and record its result. That is enough even on a busy host.
-JOB_STOP_S = 30
 # When the standby site takes over, the previously active site needs at most this long to tell its workers to stop.
 SWITCH_NOTICE_S = 3
 
@@ -46,50 +41,14 @@ SWITCH_NOTICE_S = 3
 # The name of the secret that holds the password for the image's registry. The application never receives it.
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (not a password)
 
-WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of lowercase letters, digits and '-'")]
 ImageName = Annotated[
     str, matching(r"([A-Za-z0-9][A-Za-z0-9._/:@-]*)?", "an image, or the file in the source that builds it")
 ]
 RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
-Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00")]
 # The value of ``database`` for an application that needs none.
 NO_DATABASE = "none"
 # Root bind-mounts the data folders of applications here, where an application cannot replace them with symlinks.
 SAFE_MOUNT_ROOT = "/run/app-folders"
-
-
-class Worker(Section):
-    """A program that runs beside the web server: a queue consumer, for instance."""
-
-    command: Command = Field(
-        min_length=1,
-        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
-    )
-    single: bool = Field(
-        default=False,
-        description="If true, one host at a time runs the worker, and another takes over when that host dies. "
-        "If false, every host runs it.",
-    )
-    stop_within: Duration = Field(
-        default="10s", description="How long the worker may take to finish after SIGTERM, before it is killed."
-    )
-
-
-class Job(Section):
-    """A program that runs at certain times, on one host."""
-
-    command: Command = Field(
-        min_length=1,
-        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
-    )
-    at: Calendar = Field(
-        description="When the job runs, in the syntax of systemd's timers: 03:00, hourly, Mon 08:00, *:0/15."
-    )
-    stop_within: Duration = Field(
-        default="10min",
-        description="How long a release, or another restart, waits for the job to finish. An interrupted job runs "
-        "again right afterwards.",
-    )
 
 
 class AppOptions(ResourceOptions):
@@ -165,6 +124,11 @@ class AppOptions(ResourceOptions):
         default=False,
         description="If true, the application and its workers run on one host at a time, and another host takes over "
         "when that one fails. For programs that cannot run several times on the same data.",
+    )
+    stop_within: Duration | None = Field(
+        default=None,
+        description="How long a restart waits for requests in flight, and then for the web server to exit after "
+        "SIGTERM. The default is 60s, or 30s with `single`.",
     )
     workers: dict[WorkerName, Worker] = Field(default_factory=dict, description="Background workers.")
     schedule: dict[WorkerName, Job] = Field(default_factory=dict, description="Scheduled jobs.")
@@ -262,12 +226,20 @@ class AppOptions(ResourceOptions):
         return (*self.volumes, *self.settings)
 
     @property
+    def stop_s(self) -> int:
+        """``stop_within`` in seconds. Visitors of a single instance wait meanwhile, so its default is shorter."""
+        return duration_seconds(self.stop_within or ("30s" if self.single else "60s"))
+
+    @property
     def closes_files_within_s(self) -> float:
         """The longest time that the web server, workers and jobs take to stop when the other site takes over.
 
         It is 0 unless the application has the option ``single``.
         """
-        stop_times_s = [WEB_STOP_S, *(duration_seconds(worker.stop_within) for worker in self.workers.values())]
+        stop_times_s = [
+            site_stop_s(self.stop_within),
+            *(site_stop_s(each.stop_within) for each in self.workers.values()),
+        ]
         if self.schedule:
             stop_times_s.append(JOB_STOP_S)
         return SWITCH_NOTICE_S + max(stop_times_s) if self.single else 0.0

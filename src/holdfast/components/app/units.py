@@ -1,11 +1,14 @@
 """The systemd units and wrapper scripts that run an application's programs."""
 
 import shlex
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from holdfast.components.app.containers import (
     ENVIRONMENT_ANNOTATION,
     IMAGE_CHECK_UNIT,
+    INIT_BASH,
+    INIT_PROGRAM,
     container_command,
     container_options,
     nosymfollow_mount,
@@ -28,6 +31,7 @@ from holdfast.components.app.spec import (
     local_data_folders,
     port_of,
     program_path,
+    web_unit,
     working_dir,
 )
 from holdfast.components.app.volumes import mount_watcher
@@ -35,13 +39,14 @@ from holdfast.components.app.writable import code_mounts, paths_to_mount_points,
 from holdfast.model.component import Context
 from holdfast.model.folders import MOUNT_ROOT
 from holdfast.model.live_import import opened_file
-from holdfast.model.parts import File, escape_marks
-from holdfast.model.programs import LIBRARY
+from holdfast.model.parts import File, Package, Part, escape_marks
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import split_release_name
+from holdfast.model.services import TCP_HEALTH
 from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE
 from holdfast.model.templates import render
-from holdfast.model.terms import SharedFolderTerms
+from holdfast.model.terms import LocalCacheTerms, LocalSqlTerms, SharedFolderTerms
 
 # The sandbox applies to services and to one-off commands, because both run the application's untrusted code.
 SANDBOX = (
@@ -70,6 +75,11 @@ SANDBOX = (
     "SystemCallErrorNumber=EPERM",
 )
 _VARIABLES_PROGRAM = f"{LIBRARY}/with-variables"
+_SUPERVISOR, _STOP_PROGRAM = f"{LIBRARY}/supervise", f"{LIBRARY}/stop-program"
+# How long `app run` and ``before_release`` wait for background processes, which may be daemons that never end.
+_COMMAND_LINGER_S = 300
+# Stands for systemd's %i in a container's name until the command has been quoted.
+_INSTANCE = "HOLDFAST_UNIT_INSTANCE"
 _WAIT_FOR_FILE = 'echo "waiting for the import"; until [ -e "$0" ]; do sleep 1; done; exec "$@"'
 
 
@@ -78,6 +88,7 @@ class UnitRole:
     """The unit settings that differ between the web server, workers and jobs.
 
     - ``stop_s``: how long the program may take to exit after SIGTERM.
+    - ``site_stop_s``: the same when a second site takes over.
     - ``max_restart_delay``: the longest delay before a program that keeps exiting is restarted.
     - ``part_of``: the unit with which this one stops; "" for the application's main unit.
     - ``is_single``: whether the program runs on only one host at a time.
@@ -89,6 +100,7 @@ class UnitRole:
 
     title: str
     stop_s: int
+    site_stop_s: int
     max_restart_delay: str = "1min"
     part_of: str = ""
     is_single: bool = False
@@ -103,22 +115,30 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
     _, dependencies_digest = split_release_name(source.digest) if source else ("", "")
     bin_dirs = DEPENDENCY_BIN_DIRS if dependencies_digest else ()
-    container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
+    options = AppOptions.of(layer)
+    container = name.removesuffix(".service").replace("@", f".{_INSTANCE}") if options.image else ""
     if container:
-        run_command = container_command(context, container, command, is_web_server=role.is_web_server)
+        linger_s = -1 if role.job else 0
+        run_command = container_command(
+            context, container, command, is_web_server=role.is_web_server, linger_s=linger_s
+        )
         command = unpack_command(layer) if role.only_prepares else run_command
+    elif role.job:
+        command = f"{_SUPERVISOR} -- {command}"
     import_gate = _import_gate(context) if role.part_of and not role.is_web_server else ""
     if import_gate and not role.job:
         command = f"/bin/sh -c {shlex.quote(_WAIT_FOR_FILE)} {import_gate} {command}"
     if context.spec.sites and role.part_of:
         # `GATE_PROGRAM` delays a worker or job until its site is in charge. With ``is_single``, it also waits for
         # the other site's instance to stop. A web server needs no gate: the standby site gets no requests.
-        start_delay_s = role.stop_s + SWITCH_NOTICE_S if role.is_single else 0
+        start_delay_s = role.site_stop_s + SWITCH_NOTICE_S if role.is_single else 0
         command = after_folder_opens(context.spec, layer, command)
-        command = f"{GATE_PROGRAM} {start_delay_s:g} {role.stop_s:g} {command}"
+        command = f"{GATE_PROGRAM} {start_delay_s:g} {role.site_stop_s:g} {command}"
     if not container:
         command = f"{_VARIABLES_PROGRAM} {command}"
-    return _render(
+    router_units = {route.offer.terms.unit for route in context.bindings_of(LocalSqlTerms)}
+    router_units |= {route.offer.terms.unit for route in context.bindings_of(LocalCacheTerms)}
+    text = _render(
         context,
         "app.service.j2",
         role=role,
@@ -142,7 +162,26 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         sites=context.spec.sites,
         in_charge=IN_CHARGE,
         import_gate=import_gate,
+        application=layer.name,
+        stop_program=_STOP_PROGRAM,
+        speaks_http=role.is_web_server and options.health != TCP_HEALTH,
+        instance_unit=web_unit(layer) if options.single and role.is_single and not role.is_web_server else "",
+        router_units=sorted(router_units - {""}),
     )
+    return text.replace(_INSTANCE, "%i")
+
+
+def stopping_parts(context: Context) -> Iterator[Part]:
+    """Yield the programs that let an application's work finish, and that record what is killed."""
+    layer = context.layer
+    yield launcher_file(_STOP_PROGRAM, "app stopping")
+    exit_hook = render(__package__, "ended.sh.j2", name=app_name(layer), application=layer.name, stop=_STOP_PROGRAM)
+    yield File(program_path(layer, "ended"), exit_hook, mode=0o755)
+    if AppOptions.of(layer).image:
+        yield Package("bash-static")
+        yield File(INIT_PROGRAM, render(__package__, "supervise.sh.j2", bash=INIT_BASH), mode=0o755)
+    else:
+        yield File(_SUPERVISOR, render(__package__, "supervise.sh.j2", bash="/bin/bash"), mode=0o755)
 
 
 def variables_program() -> File:
@@ -175,6 +214,8 @@ def _render(context: Context, template: str, **values: object) -> str:
         volume_program=program_path(layer, "volumes"),
         folder_wait_program=folder_wait_program(context),
         shared_root=MOUNT_ROOT,
+        supervisor=_SUPERVISOR,
+        linger_s=_COMMAND_LINGER_S,
         **values,
     )
 

@@ -84,6 +84,10 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if options.mail == "catch":
         harm = "the application's mail never leaves the host"
         yield Finding(harm, f"{location}.mail", "remove `mail: catch` to go live", Severity.LOW)
+    for name, job in options.schedule.items():
+        if re.search(r"(^|[ ,])0?[0-3]:\d+(:\d+)? [A-Z]\w+/", job.at):
+            note = "if the clocks change at this time, the job still runs once: in spring, right after the change"
+            yield Finding(note, f"{location}.schedule.{name}.at", "for equal intervals, use UTC", Severity.LOW)
     yield from _check_redundancy(spec, layer)
     yield from _check_restore_queries(spec)
 

@@ -9,11 +9,10 @@ that target.
 import json
 from collections.abc import Iterator
 
+from holdfast.components.app.background import JOB_STOP_S, Worker, site_stop_s
 from holdfast.components.app.instance import instance_parts, instance_settings, move_task
 from holdfast.components.app.spec import (
-    JOB_STOP_S,
     AppOptions,
-    Worker,
     app_name,
     app_unit,
     program_path,
@@ -30,7 +29,7 @@ from holdfast.model.task import Task
 from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
-# How long a restart may take when it has no worker to wait for.
+# How long a restart may take when it has nothing to wait for.
 RESTART_S = 120
 
 
@@ -44,8 +43,9 @@ def workers_by_unit(layer: Layer, *, single: bool) -> dict[str, Worker]:
     }
 
 
-def _job_unit(layer: Layer, name: str, unit_type: str = "service") -> str:
-    return f"{app_name(layer)}-job-{name}.{unit_type}"
+def _job_units(layer: Layer, name: str) -> tuple[str, str]:
+    """Return a job's unit, and the template for runs that begin while an earlier one has background processes."""
+    return f"{app_name(layer)}-job-{name}.service", f"{app_name(layer)}-job-{name}@.service"
 
 
 def guard_unit_name(layer: Layer) -> str:
@@ -65,13 +65,13 @@ def guard_command(layer: Layer) -> tuple[str, str]:
 
 def switch_over(context: Context, target_host: str) -> Task:
     """Return the task that moves an application with the option ``single`` to ``target_host``; see `move_task`."""
-    return move_task(context, guard_command(context.layer), target_host)
+    return move_task(context, guard_command(context.layer), target_host, restart_timeout_s(context.layer))
 
 
 def restart_timeout_s(layer: Layer) -> float:
-    """Return how long a restart of the application may take, including the wait for its slowest worker."""
-    stop_times_s = [duration_seconds(worker.stop_within) for worker in AppOptions.of(layer).workers.values()]
-    return RESTART_S + max(stop_times_s, default=0)
+    """Return how long a restart may take: the slowest worker stops first, then the requests end, then the server."""
+    options = AppOptions.of(layer)
+    return RESTART_S + max((worker.stop_s for worker in options.workers.values()), default=0) + 2 * options.stop_s
 
 
 def worker_parts(context: Context) -> Iterator[Part]:
@@ -79,26 +79,28 @@ def worker_parts(context: Context) -> Iterator[Part]:
     layer, options = context.layer, AppOptions.of(context.layer)
     title, target = f"A worker of {app_name(layer)} (by Holdfast)", single_target_name(layer)
     for unit, worker in workers_by_unit(layer, single=False).items():
-        role = UnitRole(title, duration_seconds(worker.stop_within), part_of=app_unit(layer))
+        role = UnitRole(title, worker.stop_s, site_stop_s(worker.stop_within), part_of=app_unit(layer))
         yield systemd_unit(unit, render_app_unit(context, unit, worker.command, role))
         yield ports_drop_in(context, unit)
         yield Unit(unit, timeout_s=restart_timeout_s(layer))
     for unit, worker in workers_by_unit(layer, single=True).items():
-        role = UnitRole(title, duration_seconds(worker.stop_within), part_of=target, is_single=True)
+        role = UnitRole(title, worker.stop_s, site_stop_s(worker.stop_within), part_of=target, is_single=True)
         yield _guarded_unit_file(layer, unit, render_app_unit(context, unit, worker.command, role))
         yield ports_drop_in(context, unit)
     title, record_command = f"A job of {app_name(layer)} (by Holdfast)", " ".join(guard_command(layer))
     for name, job in options.schedule.items():
-        unit = _job_unit(layer, name)
-        role = UnitRole(title, JOB_STOP_S, part_of=target, is_single=True, job=name, record_command=record_command)
-        yield _guarded_unit_file(layer, unit, render_app_unit(context, unit, job.command, role))
-        yield ports_drop_in(context, unit)
+        role = UnitRole(
+            title, JOB_STOP_S, JOB_STOP_S, part_of=target, is_single=True, job=name, record_command=record_command
+        )
+        for unit in _job_units(layer, name):
+            yield _guarded_unit_file(layer, unit, render_app_unit(context, unit, job.command, role))
+            yield ports_drop_in(context, unit)
     if options.needs_dcs:
         yield from _guard_parts(context)
 
 
 def _guard_parts(context: Context) -> Iterator[Part]:
-    """Yield the guard, its target, and the timers of the jobs."""
+    """Yield the guard, its target, and the scheduler of the jobs."""
     layer, jobs = context.layer, AppOptions.of(context.layer).schedule
     guard_unit, target = guard_unit_name(layer), single_target_name(layer)
     program, settings_path = guard_command(layer)
@@ -111,8 +113,9 @@ def _guard_parts(context: Context) -> Iterator[Part]:
 
     is_single = AppOptions.of(layer).single
     web_units = [web_unit(layer)] if is_single else []
-    daemons = [*web_units, *workers_by_unit(layer, single=True)]
-    services = [*daemons, *(_job_unit(layer, name) for name in jobs)]
+    schedulers = [f"{app_name(layer)}-scheduler.service"] if jobs else []
+    daemons = [*web_units, *workers_by_unit(layer, single=True), *schedulers]
+    services = [*daemons, *(unit.replace("@", "@*") for name in jobs for unit in _job_units(layer, name))]
     # The guard tries the broker (the server of the lock) on its own host first.
     brokers = sorted(context.bindings_of(LockTerms), key=lambda broker: broker.host != context.host)
     settings = {
@@ -123,7 +126,11 @@ def _guard_parts(context: Context) -> Iterator[Part]:
         "target": target,
         "units": services,
         "jobs": {
-            name: {"at": job.at, "unit": _job_unit(layer, name), "stop_within_s": duration_seconds(job.stop_within)}
+            name: {
+                "at": job.at,
+                "unit": _job_units(layer, name)[0],
+                "stop_within_s": duration_seconds(job.stop_within),
+            }
             for name, job in jobs.items()
         },
     }
@@ -135,12 +142,12 @@ def _guard_parts(context: Context) -> Iterator[Part]:
     def render_unit(unit: str, template: str, **values: object) -> File:
         return _guarded_unit_file(layer, unit, render(__package__, template, name=app_name(layer), **values))
 
-    timers = {name: _job_unit(layer, name, "timer") for name in jobs}
-    yield render_unit(target, "single.target.j2", guard=guard_unit, units=[*daemons, *timers.values()])
-    for name, job in jobs.items():
-        yield render_unit(timers[name], "job.timer.j2", job=name, at=job.at, target=target)
-    release = working_dir(layer) if layer.name in context.spec.sources else ""
     command = f"{program} {settings_path}"
+    yield render_unit(target, "single.target.j2", guard=guard_unit, units=daemons)
+    for unit in schedulers:
+        yield Package("tzdata")
+        yield render_unit(unit, "scheduler.service.j2", command=command, target=target)
+    release = working_dir(layer) if layer.name in context.spec.sources else ""
     yield render_unit(
         guard_unit, "single.service.j2", release=release, command=command, units=services, is_single=is_single
     )

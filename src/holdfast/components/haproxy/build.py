@@ -155,13 +155,13 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     for layer in _used_databases(spec, host.name):
         leader_port, replica_port = ports_of(layer)
         relay_ports = relay_ports_of(layer) if layer in relays.relayed_databases(spec, host.name) else ()
-        offers.append(Offer(LocalSqlTerms(replica_port, relay_ports), leader_port, layer=layer.name))
+        offers.append(Offer(LocalSqlTerms(replica_port, relay_ports, UNIT), leader_port, layer=layer.name))
         needs.append(Need("sql", layer.name, optional=True))
         if spec.sites:
             needs.append(Need("sql", layer.name, scope="other site", optional=True))
         ports += (replica_port, *relay_ports)
     for layer in _caches(spec, host.name):
-        offers.append(Offer(LocalCacheTerms(), cache_port_of(layer), layer=layer.name))
+        offers.append(Offer(LocalCacheTerms(UNIT), cache_port_of(layer), layer=layer.name))
         needs.append(Need("cache", layer.name, optional=True))
     for layer in services.used_services(spec, host.name):
         port = services.route_port_of(layer)

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from holdfast.components.app.background import Worker
 from holdfast.components.app.build import build as build_application
 from holdfast.components.app.build import database_account
 from holdfast.components.app.build import declare as declare_application
@@ -18,7 +19,6 @@ from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.spec import (
     NO_DATABASE,
     AppOptions,
-    Worker,
     app_data_dir,
     app_name,
     app_unit,

@@ -35,8 +35,8 @@ def _conditions(query: LogQuery) -> Iterator[str]:
         yield f"_time:[{_format_time(query.since or UNIX_EPOCH)}, {_format_time(query.until or FAR_FUTURE)}]"
     for name, values in (("host", query.hosts), ("unit", query.units)):
         if values:
-            # A filter such as {host=~"a|b"}.
-            pattern = json.dumps("|".join(map(re.escape, values)))
+            # A filter such as {host=~"a|b"}. A unit NAME@*.service stands for all instances.
+            pattern = json.dumps("|".join(map(re.escape, values)).replace(r"@\*", "@.*"))
             yield f"{{{name}=~{pattern}}}"
     if query.level < LEAST_SEVERE_LEVEL:
         yield f"level:<={query.level}"

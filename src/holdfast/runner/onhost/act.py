@@ -8,9 +8,11 @@ import copy
 import os
 import pwd
 import stat
+import threading
+import time
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import files, interruptions
 from holdfast.host.activity import Stall
 from holdfast.host.commands import Limit
 from holdfast.host.errors import HostError
@@ -29,7 +31,9 @@ from holdfast.runner.onhost.users import find_gid, find_uid, is_uid_free, lacks_
 
 # An engine may start a temporary server to check its files.
 VERIFY_TIMEOUT_S = 120
-STOP_TIMEOUT_S, JOURNAL_TIMEOUT_S = 90, 10
+# A last resort: systemd enforces each unit's own limit, which for workers may be hours.
+STOP_TIMEOUT_S = 86400
+JOURNAL_TIMEOUT_S, ANNOUNCE_WAIT_AFTER_S = 10, 15
 # Backups of the files that Holdfast replaced, each under its original path.
 FORMER_FILES_DIR = Path("/var/lib/holdfast/former")
 EFFECT_RANKS = {"none": 0, "reload": 1, "restart": 2}
@@ -44,6 +48,7 @@ def answer(request: ActRequest) -> Data:
     Three kinds of parts are applied first, for all members together: Holdfast's program, then the files marked
     ``early``, and then the packages.
     """
+    started_s = time.time()
     release_reserve_if_full()
     ledger = read_ledger()
     for name in ("vault", "design", "design_version", "version", "format"):
@@ -62,6 +67,8 @@ def answer(request: ActRequest) -> Data:
         install(ledger, packages)
     for member, parts_by_kind in members:
         apply_member(ledger, member, parts_by_kind)
+    for note in interruptions.take(started_s):
+        emit_event(event="note", text=note)
     # systemctl and useradd do not flush their links and renames to disk.
     files.flush(*files.SYSTEM_FOLDERS)
     return {}
@@ -274,10 +281,32 @@ def ensure_running(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 12
 
 def run_unit_action(action: str, name: str, timeout_s: Limit) -> None:
     """Run a systemctl action on a unit. Raises HostError with the unit's last journal lines."""
-    result = run(["systemctl", action, "--", name], timeout_s)
+    announcement = threading.Timer(ANNOUNCE_WAIT_AFTER_S, announce_stopping_programs)
+    announcement.start()
+    try:
+        result = run(["systemctl", action, "--", name], timeout_s)
+        # Applications stop with the units that they depend on, such as a shared folder, but have their own limits.
+        while result.exit_code in TIMED_OUT and list_stopping_programs():
+            result = run(["systemctl", action, "--", name], timeout_s)
+    finally:
+        announcement.cancel()
     if result.exit_code:
         lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], JOURNAL_TIMEOUT_S).stdout
         raise HostError(f"systemctl {action} {name}: {result.stderr.strip()}\n{lines.rstrip()}")
+
+
+def list_stopping_programs() -> list[str]:
+    """Return the units of applications that are finishing their work."""
+    lines = run(
+        ["systemctl", "list-units", "--plain", "--no-legend", "--state=deactivating", "app.*", "app-*"]
+    ).stdout
+    return [line.split()[0] for line in lines.splitlines()]
+
+
+def announce_stopping_programs() -> None:
+    """Tell the operator what a restart is waiting for."""
+    for name in list_stopping_programs():
+        emit_event(event="note", text=f"waiting for {name} to finish its work, at most for its `stop_within`")
 
 
 def run_step(part: Data) -> bool:

@@ -3,12 +3,13 @@
 The *ledger* is the server's record of what Holdfast has installed. Its ``vault`` identifies the server's cluster.
 """
 
+import time
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import files, interruptions
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import LEDGER, Ledger, read_ledger, write_ledger
-from holdfast.runner.onhost.act import FORMER_FILES_DIR, UNIT_FILES
+from holdfast.runner.onhost.act import FORMER_FILES_DIR, STOP_TIMEOUT_S, UNIT_FILES
 from holdfast.runner.onhost.boot import CACHE_FOLDER
 from holdfast.runner.onhost.processes import ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data
@@ -18,8 +19,6 @@ from holdfast.runner.onhost.turn import exclusive_change
 
 # Programs, releases and cached bytecode: everything in these folders belongs to Holdfast.
 OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"), CACHE_FOLDER)
-# The timeout is long, because a database flushes its buffers before it exits.
-STOP_TIMEOUT_S = 900
 
 
 @exclusive_change()
@@ -28,7 +27,8 @@ def answer(request: RetireRequest) -> Data:
 
     When a member is stopped, the units in ``keep`` are left running, and the folders in ``discard`` are deleted.
 
-    The answer's ``kept_files`` lists the files that were not removed because somebody had modified them.
+    The answer's ``kept_files`` lists the files that were not removed because somebody had modified them. Its
+    ``notes``, if any, name the work that was killed.
     """
     ledger = read_ledger()
     if not ledger["vault"]:
@@ -38,10 +38,11 @@ def answer(request: RetireRequest) -> Data:
     if "member" not in request:
         return {"kept_files": clear_server(ledger, request["system"], request["unmask"])}
     member_units = [name for name, member in members_by_unit(ledger).items() if member == request["member"]]
+    started_s = time.time()
     stop_units(ledger, [name for name in member_units if name not in request["keep"]])
     for folder in request["discard"]:
         files.remove(Path(folder))
-    return {"kept_files": []}
+    return {"kept_files": [], "notes": interruptions.take(started_s)}
 
 
 def members_by_unit(ledger: Ledger) -> dict[str, str]:

@@ -27,6 +27,11 @@ class Job(NamedTuple):
     unit: str
     stop_within_s: int
 
+    @property
+    def further_units(self) -> str:
+        """The pattern of the units for runs that begin while an earlier one has background processes."""
+        return self.unit.replace(".service", "@*.service")
+
 
 class InstanceSettings(NamedTuple):
     """Settings for an application with the option ``single``, whose web server is called the *instance*.

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.components.app.service.guard_base import GuardSettings, InstanceSettings, LockStore, log, systemctl
-from holdfast.host import commands, records
+from holdfast.host import commands, interruptions, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, wait_until
 
@@ -194,10 +194,12 @@ def move_instance(settings: GuardSettings, successor: str) -> None:
     if not settings.instance or store.read("host") != settings.host:
         return
     write_handover(store, Handover(settings.host, successor))
+    started_s = time.time()
     # Not `systemctl restart`, which keeps the instance here.
     systemctl("stop", settings.instance.guard_unit)
     commands.systemctl("start", settings.instance.guard_unit).stdout_or_raise()
     holder = wait_until("a host to take the lock", lambda: store.read("host"), 2 * SUCCESSOR_GRACE_S)
     if holder == settings.host or successor not in ("", holder):
         raise HostError(f"{successor or 'another host'} did not take over; `holdfast status` shows why")
-    log(f"the instance starts on {holder}")
+    # The operator is shown only the last line.
+    log(". ".join((f"the instance starts on {holder}", *interruptions.take(started_s))))

@@ -4,12 +4,13 @@ These *single programs* are the scheduled jobs, the workers with the option ``si
 whole application has that option. The guards of all hosts compete for one lock in the dcs (etcd), which they reach
 through services called *brokers*.
 
-The guard that holds the lock starts a systemd target, which contains all those programs and the timers of the jobs.
+The guard that holds the lock starts a systemd target, which contains those programs and the scheduler of the jobs.
 It then keeps renewing the lock's lease. If it cannot, it kills these programs before the lease expires. Only after
 the expiry can another guard start them. `instance.py` has the stricter rules for a web server.
 
 Without a subcommand, the program runs the guard. The subcommands are:
 
+- ``schedule``: start the jobs when they are due; see `jobs.py`.
 - ``began JOB``, ``ended JOB``: record a run of a job in the dcs.
 - ``status``: print the JSON that the probe reads.
 - ``fence``: kill the programs; systemd runs it whenever the guard has exited.
@@ -17,19 +18,17 @@ Without a subcommand, the program runs the guard. The subcommands are:
 """
 
 import json
-import os
-import re
 import signal
 import sys
 import threading
 import time
 from contextlib import suppress
-from datetime import UTC, datetime
 from pathlib import Path
 
 from holdfast.components.app.service.guard_base import GuardSettings, JsonObject, LockStore, log, systemctl
 from holdfast.components.app.service.instance import LockPolicy, choose_policy, has_failed_recently, move_instance
-from holdfast.host import collectors, commands, records
+from holdfast.components.app.service.jobs import list_busy_units, record_job_event, run_scheduler, take_over_records
+from holdfast.host import collectors, records
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
 from holdfast.host.notify import notify
@@ -39,11 +38,8 @@ RENEW_S, RETRY_S = 2.0, 0.5
 # All units are killed if no renewal has succeeded for this long. This leaves a margin before the lease expires,
 # because an attempt to renew takes up to `REQUEST_TIMEOUT_S` for each broker.
 FENCE_AFTER_S = 5.0
-CALENDAR_TIMEOUT_S = 60.0
 # The unit properties that `read_status` reports.
 UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
-# The result that is recorded for a job which was stopped before it finished, by a release or another restart.
-STOPPED = "stopped"
 
 
 def watch(settings: GuardSettings) -> None:
@@ -66,7 +62,7 @@ def hold_lease(
     store: LockStore, settings: GuardSettings, policy: LockPolicy, lease: str, stop_requested: threading.Event
 ) -> None:
     """Run the single programs for as long as the lease is held. Raises DcsError only while none of them runs."""
-    overdue_units = find_overdue_jobs(store, settings)
+    take_over_records(store, settings)
     policy.prepare()
     # Renew the lease before starting anything. Taking the lock and reading the job records may have taken so long
     # that the lease has expired, or would expire before this guard could kill the programs again.
@@ -77,7 +73,7 @@ def hold_lease(
         return
     policy.permit_start(renewed_at)
     log("this host holds the lock now, and starts the single programs")
-    systemctl("start", "--no-block", settings.target, *overdue_units)
+    systemctl("start", "--no-block", settings.target)
     if reason := keep_renewing(store, policy, lease, renewed_at, stop_requested):
         log(f"{reason}: killing the single programs before another host takes over")
     else:
@@ -123,74 +119,6 @@ def kill_units(settings: GuardSettings, policy: LockPolicy) -> None:
     policy.clean_up()
 
 
-def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
-    """Return the units of the overdue jobs, and record which jobs were running on a host when it failed.
-
-    A job is overdue if its time came while no host held the lease, or if a restart interrupted it. In a job's
-    record, the key ``due`` holds the time from which the next start is calculated.
-    """
-    overdue_units, now = [], datetime.now(UTC)
-    for name, job in settings.jobs.items():
-        last_run = json.loads(store.read(f"jobs/{name}") or "{}")
-        if last_run.get("began") and not last_run.get("ended"):
-            last_run |= {"ended": now.isoformat(), "result": "cut off"}
-            log(f"job {name} was interrupted on {last_run['host']}")
-        if last_run.get("result") == STOPPED:
-            log(f"job {name} was interrupted on {last_run['host']} by a restart: it runs again")
-            overdue_units.append(job.unit)
-        elif last_run and next_due(job.calendar, datetime.fromisoformat(last_run["due"])) < now:
-            overdue_units.append(job.unit)
-        else:
-            last_run["due"] = now.isoformat()
-        store.write(f"jobs/{name}", json.dumps(last_run))
-    return overdue_units
-
-
-def next_due(calendar: str, after: datetime) -> datetime:
-    """Return the first time after ``after`` at which a schedule is due, or ``datetime.max`` if it never is."""
-    argv = ("systemd-analyze", "calendar", f"--base-time={after:%Y-%m-%d %H:%M:%S} UTC", calendar)
-    stdout = commands.run(argv, CALENDAR_TIMEOUT_S, env=os.environ | {"TZ": "UTC"}).stdout
-    if match := re.search(r"Next elapse: +\w+ ([\d-]+ [\d:.]+)", stdout):
-        return datetime.fromisoformat(match[1]).replace(tzinfo=UTC)
-    return datetime.max.replace(tzinfo=UTC)
-
-
-def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
-    """Record in the dcs that a job began, or that it ended and with which result."""
-    store, now, calendar = LockStore(settings), datetime.now(UTC), settings.jobs[name].calendar
-    with suppress(DcsError):
-        last_run: JsonObject = json.loads(store.read(f"jobs/{name}") or "{}")
-        if event == "began":
-            last_run = start_record(last_run, calendar, now) | {"host": settings.host}
-        else:
-            outcome = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
-            if is_stopping(settings.target):
-                outcome["result"] = STOPPED
-            last_run |= end_record(last_run, calendar, now) | outcome
-        store.write(f"jobs/{name}", json.dumps(last_run))
-
-
-def is_stopping(target: str) -> bool:
-    """Return whether the target is being stopped, as for a release, a restart or a shutdown."""
-    # The property holds the ID of systemd's pending operation on the target. Without one it is empty or 0.
-    return systemctl("show", "--property=Job", "--value", target).strip() not in ("", "0")
-
-
-def start_record(last_run: JsonObject, calendar: str, now: datetime) -> JsonObject:
-    """Return the record of a job that starts now. The key ``late_s`` holds how long ago the job was due."""
-    due = next_due(calendar, datetime.fromisoformat(last_run["due"])) if "due" in last_run else now
-    return {"began": now.isoformat(), "due": now.isoformat(), "late_s": max(int((now - due).total_seconds()), 0)}
-
-
-def end_record(last_run: JsonObject, calendar: str, now: datetime) -> JsonObject:
-    """Return the fields to add when a job ends.
-
-    If the job missed its next start because it was still running, the key ``left_out`` holds that start time.
-    """
-    due = next_due(calendar, datetime.fromisoformat(last_run["began"])) if "began" in last_run else now
-    return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
-
-
 def _read_unit_states(units: list[str]) -> list[dict[str, str]]:
     """Return the `UNIT_PROPERTIES` of each unit."""
     unit_states = []
@@ -204,13 +132,10 @@ def read_status(settings: GuardSettings) -> JsonObject:
     """Return the lock's holder and each job's last run. The holder also reports its units and its running jobs."""
     store = LockStore(settings)
     host = store.read("host")
-    units = settings.units if host == settings.host else []
+    units = [unit for unit in settings.units if "*" not in unit] if host == settings.host else []
     unit_states = _read_unit_states(units) if units else []
     jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings.jobs}
-    active_units = {
-        unit_state["Id"] for unit_state in unit_states if unit_state["ActiveState"] in ("activating", "active")
-    }
-    running_jobs = {name: job.stop_within_s for name, job in settings.jobs.items() if job.unit in active_units}
+    running_jobs = {name: job.stop_within_s for name, job in settings.jobs.items() if units and list_busy_units(job)}
     return {"host": host, "here": host == settings.host, "units": unit_states, "jobs": jobs, "busy": running_jobs}
 
 
@@ -248,6 +173,8 @@ def main(settings_file: str, *arguments: str) -> None:
     match arguments:
         case []:
             watch(settings)
+        case ["schedule"]:
+            run_scheduler(settings)
         case ["status"]:
             log(json.dumps(read_status(settings)))
         case ["fence"]:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import zip_longest
 
-from holdfast.host import commands, files
+from holdfast.host import commands, files, interruptions
 from holdfast.host.errors import HostError
 from holdfast.host.peers import accepts_connections
 from holdfast.host.waiting import FOREVER, polls, wait_until
@@ -259,10 +259,14 @@ def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
     Stopping only the members that use a replaced library is not enough, because changed scripts and unit files cannot
     be detected that way. Also, an update that keeps a service from starting must be noticed on the first host.
     """
+    stop_began_s = time.time()
     log_progress("stopping the cluster's services on this host")
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(settings.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
+    # Nobody may be watching, so the notes stay for `holdfast status`.
+    for note in interruptions.read_since(stop_began_s).values():
+        log_progress(note)
     if turn.is_rollback and turn.rebooted:
         reason = "the update that is being rolled back needed a reboot"
     else:

@@ -1,0 +1,160 @@
+"""Stop a web server or a worker without losing its work, and record what is lost nevertheless. Runs as its ExecStop.
+
+stopping requests APPLICATION LIMIT_S PORT MAIN_PID    wait for the requests that are in flight
+stopping program APPLICATION LIMIT_S PORT MAIN_PID     end the main process, and then the processes that it leaves
+stopping container APPLICATION LIMIT_S PORT MAIN_PID   end podman; the container's init ends the processes inside
+stopping memory APPLICATION LIMIT_S PORT MAIN_PID      record that the kernel has killed a process of the unit
+
+systemd alone would signal either all processes at once, which aborts the jobs of a worker's children, or only the
+main one, and kill the rest as soon as a wrapper script has ended. PORT is 0 if there are no streams to close.
+"""
+
+import os
+import re
+import signal
+import sys
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from holdfast.host import commands, interruptions
+from holdfast.host.waiting import polls
+
+# After SIGTERM, a connection on which the server has sent nothing for this long counts as an idle WebSocket or event
+# stream. Many servers wait for those to end.
+IDLE_STREAM_S = 10
+# A response is complete when the server has sent nothing more for this long.
+RESPONSE_PAUSE_MS = 500
+SS_TIMEOUT_S = 20.0
+
+
+class Connection(NamedTuple):
+    """A TCP connection, with the names of `ss`: ``lastsnd`` and ``lastrcv`` are in milliseconds before now."""
+
+    bytes_sent: int
+    bytes_received: int
+    lastsnd: int
+    lastrcv: int
+
+
+def read_connections(port: str) -> dict[str, Connection]:
+    """Return the connections to a port of this host, by the client's address and port."""
+    argv = ("ss", "--no-header", "--oneline", "--tcp", "--numeric", "--info", "state", "established", f"src :{port}")
+    connections = {}
+    for line in commands.run(argv, SS_TIMEOUT_S).stdout.splitlines():
+        # `ss` leaves out the values that are 0.
+        values = dict(re.findall(r" (\w+):(\d+)", line))
+        connections[line.split()[3]] = Connection(*(int(values.get(name, 0)) for name in Connection._fields))
+    return connections
+
+
+def wait_for_requests(port: str, limit_s: int) -> int:
+    """Wait until the requests that are in flight have been answered. Returns how many have not, at the limit.
+
+    Many servers exit at once on SIGTERM. A request is in flight if the client was the last to send. That is also true
+    of some WebSockets, until the server's next message.
+    """
+    pending = {
+        client: first
+        for client, first in read_connections(port).items()
+        if first.bytes_received and first.lastrcv < limit_s * 1000
+        if first.lastrcv < first.lastsnd or not first.bytes_sent
+    }
+    for _ in polls(limit_s, 0.2):
+        current = read_connections(port) if pending else {}
+        pending = {
+            client: first
+            for client, first in pending.items()
+            if client in current and not _is_answered(first, current[client])
+        }
+        if not pending:
+            break
+    return len(pending)
+
+
+def _is_answered(first: Connection, current: Connection) -> bool:
+    has_next_request = current.bytes_received > first.bytes_received
+    return current.bytes_sent > first.bytes_sent and (has_next_request or current.lastsnd > RESPONSE_PAUSE_MS)
+
+
+def close_idle_streams(port: str) -> None:
+    """Reset the connections that have been idle for `IDLE_STREAM_S`."""
+    for client, connection in read_connections(port).items():
+        if connection.bytes_sent and connection.lastsnd > IDLE_STREAM_S * 1000:
+            commands.run(("ss", "--kill", "--tcp", f"src :{port}", "dst", client), SS_TIMEOUT_S)
+
+
+def find_top_processes(cgroup: Path) -> dict[int, str]:
+    """Return the names, by PID, of the other processes of a cgroup whose parents are not in it."""
+    pids, names = {int(pid) for pid in (cgroup / "cgroup.procs").read_text().split()}, {}
+    for pid in pids - {os.getpid()}:
+        # The process may have ended.
+        with suppress(OSError):
+            name, _, fields = Path(f"/proc/{pid}/stat").read_bytes().partition(b"(")[2].rpartition(b")")
+            if int(fields.split()[1]) not in pids:
+                names[pid] = re.sub(rb"[^\w .:-]", b"?", name).decode()
+    return names
+
+
+def _send(number: signal.Signals, pids: Iterable[int]) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def end_processes(cgroup: Path, main_pid: int, limit_s: int, port: str, is_container: bool) -> bool:
+    """Send SIGTERM to the main process, and later to each process that has outlived its parent.
+
+    Returns whether all have ended within the limit. If not, systemd kills them once the main process is gone.
+    """
+    signalled: set[int] = set()
+    next_look_s = float(IDLE_STREAM_S)
+    for elapsed_s in polls(limit_s, 0.05):
+        pids = set(find_top_processes(cgroup))
+        if is_container or main_pid in pids:
+            pids &= {main_pid}
+        if not pids:
+            return True
+        _send(signal.SIGTERM, pids - signalled)
+        # A process that is suspended would not notice.
+        _send(signal.SIGCONT, pids - signalled)
+        signalled |= pids
+        if elapsed_s > next_look_s:
+            next_look_s = elapsed_s + 1
+            if is_container:
+                # Podman loses the signal while the container is starting. The init passes on only the first one.
+                signalled.clear()
+            if port != "0":
+                close_idle_streams(port)
+    _send(signal.SIGKILL, find_top_processes(cgroup))
+    return False
+
+
+def main(verb: str, application: str, limit: str, port: str, main_pid: str) -> None:
+    """Run a subcommand. ``main_pid`` is "" if the program has exited by itself."""
+    if not main_pid:
+        return
+    cgroup = Path("/sys/fs/cgroup", Path("/proc/self/cgroup").read_text().strip().rpartition("0::/")[2])
+    unit, advice = cgroup.name, "`stop_within` allows more time"
+    if verb == "memory":
+        interruptions.record(
+            application, unit, f"a process of {unit} was killed for lack of memory; see `memory_limit`"
+        )
+        return
+    if verb == "requests":
+        if count := wait_for_requests(port, int(limit)):
+            text = f"{unit} was stopped with {count} unanswered request(s), after waiting {limit} s; {advice}"
+            interruptions.record(application, f"{unit}.requests", text)
+        return
+    # The gate of a second site keeps a process of its own in the unit.
+    detached = {name for pid, name in find_top_processes(cgroup).items() if pid != int(main_pid)} - {"site-gate"}
+    if not end_processes(cgroup, int(main_pid), int(limit), port, verb == "container"):
+        interruptions.record(application, unit, f"{unit} was killed {limit} s after SIGTERM; {advice}")
+    elif detached and verb == "program":
+        text = f"background processes of {unit} were ended with SIGTERM: {', '.join(sorted(detached)[:5])}"
+        interruptions.record(application, unit, text)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
