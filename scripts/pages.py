@@ -51,7 +51,7 @@ SERVERS = {
     FIRST_STEPS: "no server is asked",
     LOOK: "servers are read, nothing changes",
     CHANGE: "servers change",
-    TRY_OUT: "machines of a lab on this computer; drills also run on your own servers, where the file allows them",
+    TRY_OUT: "machines of a lab on this computer, as root; drills also run on your servers, if the file allows them",
 }
 
 # These guides say all that the command's long help says, so the page links to them instead of repeating it.
@@ -60,7 +60,11 @@ GUIDES = {
     "check servers": "preflight.md",
     "check security": "audit.md",
     "check go-live": "go-live.md",
+    "show design": "plan.md#the-design-document",
+    "diagnose": "console.md#when-something-is-wrong",
     "logs": "logs.md",
+    "lab demo": "install.md#for-a-lab",
+    "release": "another-app.md#python-node-and-php",
     "mail list": "mail.md",
     "backup check": "backups.md",
     "backup prove": "backups.md#test-your-backups",
@@ -159,9 +163,10 @@ def _description(words: str) -> list[str]:
     if words in GUIDES:
         summary = text.partition("\n")[0]
         return [_wrapped(f"{summary} [Guide](../how-to/{GUIDES[words]}).")]
-    # The heading is example enough for a command without arguments.
-    examples = [f"    {each}" for each in VERBS[words].examples if each != f"holdfast {words}"]
-    return [text, *examples[:1]]
+    # An example shows where the arguments go. Options need none.
+    has_arguments = any(isinstance(each, TyperArgument) for each in verbs()[words].params)
+    examples = [each.partition("  #")[0].rstrip() for each in VERBS[words].examples if each != f"holdfast {words}"]
+    return [text, f"    {examples[0]}"] if has_arguments and examples else [text]
 
 
 def _help(command: Command) -> str:

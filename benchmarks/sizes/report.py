@@ -9,13 +9,12 @@ TITLE = "Real data sizes"
 # What each part is extrapolated to, and that size as a multiple of the reference size.
 SCALED_PARTS = {"files": ("a million files", 20), "postgres": ("100 GB", 50), "mariadb": ("100 GB", 50)}
 MISSING = "–"
-HEAD = ("operation", "both sizes (s)", "plain tool (s)", "memory (MB)", "gap (s)", "extended")
+HEAD = ("operation", "both sizes (s)", "plain tool (s)", "gap (s)", "extended")
 INTRODUCTION = """\
 `python -m benchmarks.sizes`, once for each size, on three lab machines that share one disk. No command got
-`--timeout`. Plain tool, memory and gap are of the larger size. `rsync` and `restic` use one ordinary disk. *Memory*:
-the peak of the operator's command, and of our largest program on a server. *Gap*: the longest that another
-application waited, at four writes a second. The second import and incremental backups follow a change of 1 %.
-*Behind*: with `write_behind`. † Measured at the smaller size only. ‡ The leader changed.
+`--timeout`. Plain tool and gap are of the larger size. `rsync` and `restic` use one ordinary disk. *Gap*: the
+longest that another application waited, at four writes a second. The second import and incremental backups follow a
+change of 1 %. *Behind*: with `write_behind`. † Measured at the smaller size only. ‡ The leader changed.
 
 **The last column is not measured**: it extends the line through both sizes."""
 
@@ -52,7 +51,6 @@ def scaled_row(small: Result, large: Result, target_scale: float) -> tuple[str, 
         f"{large.operation}{mark}{'‡' if small.leader_changed or large.leader_changed else ''}",
         f"{seconds(small)}, {seconds(large)}",
         f"`{shown.plain_tool}` {number(shown.plain_s)}" if shown.plain_s else MISSING,
-        f"{number(shown.operator_mb)}, {number(shown.server_mb)}",
         number(shown.write_gap_s),
         extrapolate(small, large, target_scale),
     )
@@ -64,7 +62,7 @@ def scaled_rows(part: str, results: Sequence[Result]) -> Iterator[tuple[str, ...
     scales = [0.0, *sorted({result.scale for result in results})][-2:]
     saved = {(result.operation, result.scale): result for result in results if result.scale in scales}
     sizes = (saved["import", scale].data for scale in scales if ("import", scale) in saved)
-    yield (f"**{part}**", "; ".join(sizes), "", "", "", f"*{target}*")
+    yield (f"**{part}**", "; ".join(sizes), "", "", f"*{target}*")
     for operation in dict.fromkeys(operation for operation, _ in saved):
         small, large = (saved.get((operation, scale), Result(part, operation, scale)) for scale in scales)
         yield scaled_row(small, large, target_scale)
@@ -77,9 +75,15 @@ def render(results: Sequence[Result]) -> str:
         if own := [result for result in results if result.part == part]:
             rows += scaled_rows(part, own)
     if unscaled := {result.operation: result for result in results if result.part not in SCALED_PARTS}:
-        rows.append(("**uploads and page cache**", "one size", "", "", "", ""))
+        rows.append(("**uploads and page cache**", "one size", "", "", ""))
         rows += [
-            (f"{name}, {result.data}", seconds(result), f"{result.plain_tool} {number(result.plain_s)}", "", "", "")
+            (f"{name}, {result.data}", seconds(result), f"{result.plain_tool} {number(result.plain_s)}", "", "")
             for name, result in unscaled.items()
         ]
-    return f"{INTRODUCTION}\n\n{page.table(HEAD, rows)}"
+    operator_mb = number(max((result.operator_mb for result in results if result.operator_mb), default=None))
+    server_mb = number(max((result.server_mb for result in results if result.server_mb), default=None))
+    memory = (
+        f"The operator's command used at most {operator_mb} MB of memory, "
+        f"and our largest program on a server {server_mb} MB."
+    )
+    return f"{INTRODUCTION}\n\n{page.table(HEAD, rows)}\n\n{memory}"
