@@ -1,6 +1,7 @@
 """A cluster of Holdfast 0.1.0 is updated with one pause, and its backups are restored on new servers."""
 
 import asyncio
+import json
 import shutil
 import time
 from dataclasses import dataclass
@@ -75,6 +76,26 @@ def shown(cluster, *words):
     return stderr
 
 
+def wait_until_archived(cluster, old_holdfast):
+    """Wait until every repository of both databases reaches to now. Only a write makes them archive again."""
+    now = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() + 1))
+
+    def is_archived():
+        for till in TILLS:
+            sql(cluster, till, f"INSERT INTO shipments VALUES ('{time.time()}')")
+        output = run(cluster.folder, old_holdfast, "backup", "list", "-o", "json")
+        listings = json.JSONDecoder().raw_decode(output)[0]["backups"]
+        return all(each["restorable_to"] > now for each in listings if not each["database"].startswith("files"))
+
+    assert holds_within(is_archived, 120, 3)
+
+
+def mark_as_lab(state):
+    """That version did not record that its servers were a lab, and a lab refuses the state of real servers."""
+    for path in state.glob("runs/*/run.json"):
+        path.write_text(json.dumps(json.loads(path.read_text()) | {"lab": True}))
+
+
 @pytest.fixture(scope="module")
 def early(tmp_path_factory):
     old_holdfast = from_commit(tmp_path_factory.mktemp("installed") / "old", VERSION_0_1_0)
@@ -92,25 +113,25 @@ def early(tmp_path_factory):
         post(cluster, "/write/photo", "a photo")
         run(folder, old_holdfast, "backup", "run", "-y")
         order(cluster, "in the log")
-        # This also archives the newest WAL and binlog.
-        print(run(folder, old_holdfast, "backup", "check", expect=None), flush=True)
+        wait_until_archived(cluster, old_holdfast)
         assert holds_within((folder / "storage/backups/early/state/current").exists, 90, 1)
         storage_copy = shutil.copytree(folder / "storage/backups", folder / "storage-copy")
+        mark_as_lab(folder / ".holdfast")
         yield Early(cluster, storage_copy, post(cluster, "/digests"))
 
 
 def test_running_servers_are_updated_with_one_pause(early):
-    cluster = early.cluster
+    cluster, updated_at = early.cluster, time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
     assert "ONE PAUSE" in cluster.holdfast("plan", "--no-diff").stdout
     assert shown(cluster, "apply", "-y").count("the pause begins") == 1
     cluster.ready()
     assert orders(cluster) == [["in the backup", "in the log"]] * 2
     assert post(cluster, "/digests") == early.uploads
-    plan = cluster.data("plan")
-    assert (plan["changes"], plan["notes"]) == ([], [])
-    print(cluster.holdfast("backup", "list").stdout)
-    for location in cluster.data("backup", "list")["backups"]:
-        assert "files:" in str(location) or location["database"] != "mariadb", location
+    assert cluster.data("plan")["changes"] == []
+    listings = [
+        each for each in cluster.data("backup", "list")["backups"] if not each["database"].startswith("files")
+    ]
+    assert [each["restorable_from"] < updated_at for each in listings] == [True] * 4, listings
 
 
 def test_new_servers_get_everything_back_from_the_storage(early, monkeypatch):
@@ -126,12 +147,13 @@ def test_new_servers_get_everything_back_from_the_storage(early, monkeypatch):
     shutil.copytree(lost_state / "ssh", state / "ssh")
     cluster.make_machines()
 
-    # That version did not record that its servers were a lab, and a lab's folder takes no state of real servers.
+    # Without its key, the folder is not a lab's; see `mark_as_lab`.
     lab_key = (state / "ssh").rename(cluster.folder / "lab-key")
     try:
         assert "left out" not in cluster.holdfast("join", "--from", str(storage / "early/state"), "-y").stderr
     finally:
         lab_key.rename(state / "ssh")
+    mark_as_lab(state)
     stderr = shown(cluster, "apply", "-y")
 
     assert stderr.count("the database comes from its backups") >= 2

@@ -13,13 +13,11 @@ from tests.support.project import ROOT
 RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
 
 
-def run(folder: Path, *argv: str | Path, expect: int | None = 0, **variables: str) -> str:
+def run(folder: Path, *argv: str | Path, expect: int = 0, **variables: str) -> str:
     """Run a command in a folder, with further environment variables; return all that it printed."""
     environment = os.environ | {"PYTHONPATH": ""} | variables
     done = subprocess.run(argv, cwd=folder, env=environment, input="", capture_output=True, text=True, timeout=1800)
-    assert expect in (None, done.returncode), (
-        f"{argv}: exit code {done.returncode}\n{short(done.stdout)}{short(done.stderr)}"
-    )
+    assert done.returncode == expect, f"{argv}: exit code {done.returncode}\n{short(done.stdout)}{short(done.stderr)}"
     return done.stdout + done.stderr
 
 
