@@ -31,6 +31,7 @@ from tests.support import project
 FRESH = "<!-- Written by tests/repository/test_docs.py: `make docs` after a change. -->"
 # What a page would repeat so often, it says once.
 COMMON = 5
+SHORT_ROW = 60
 EXIT_MEANINGS = {
     Exit.OK: "done; healthy; nothing to report",
     Exit.ERROR: "invalid input, or an operation failed: the message says what, where and why",
@@ -151,11 +152,19 @@ def _item(row: str) -> str:
 
 def _section(words: str) -> str:
     command = verbs()[words]
-    own = [_item(row) for each in command.params if (row := _row(each)) and row not in _common_rows()]
+    rows = (row for each in command.params if (row := _row(each)) and row not in _common_rows())
+    own = [_item(_unless_explained(row, words)) for row in rows]
     shared = [each.opts[0] for each in command.params if _row(each) in _common_rows() and "--file" not in each.opts]
     also = [f"- {', '.join(f'`{option}`' for option in shared)}"] if shared else []
     blocks = (f"### holdfast {words}", *_description(words), "\n".join(own + also))
     return "\n\n".join(filter(None, blocks)) + "\n"
+
+
+def _unless_explained(row: str, words: str) -> str:
+    """Return the row of a command's option, or a pointer to an earlier command whose row is the same and long."""
+    in_page_order = (other for section in SERVERS for other in _verbs_in(section))
+    first = next(other for other in in_page_order if row in map(_row, verbs()[other].params))
+    return row if first == words or len(row) < SHORT_ROW else f"{row.partition(': ')[0]}: As for `{first}`."
 
 
 def _description(words: str) -> list[str]:
@@ -246,7 +255,9 @@ def faults_page(design: Design) -> str:
     for drill in scenarios(design):
         needs_lab = any(planned.fault in lab_faults for planned in drill.faults)
         marks = ", ".join(["lab"] * needs_lab + ["fast"] * drill.is_in_fast_suite)
-        promise = "" if drill.promise == usual_promise else f" Expected: {drill.promise}."
+        # The introduction says for all drills that nothing is lost.
+        unusual = re.sub("(;|, and) nothing acknowledged is lost$", "", drill.promise)
+        promise = "" if drill.promise == usual_promise else f" Expected: {unusual}."
         lines.append(_item(f"`{drill.name}`{f' (*{marks}*)' if marks else ''}: {drill.title}.{promise}"))
 
     return "\n".join(["# Drills", "", FRESH, "", _wrapped(intro), "", *lines, ""])
