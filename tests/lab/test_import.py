@@ -36,7 +36,7 @@ def notes_at_a_hoster(cluster: LabCluster, dump: Path) -> str:
 def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster, tmp_path: Path) -> None:
     """What fails at its last line leaves the shop as it was. Whoever owned the tables, the application does now."""
     ask(cluster, "CREATE TABLE old_notes AS SELECT n AS id, 'a;' || n AS text FROM generate_series(1, 5000) n")
-    text = cluster.inside(cluster.leader("postgres"), "runuser", "-u", "postgres", "--", "pg_dump", "app")
+    text = cluster.inside(cluster.leader("postgres"), "runuser", "-u", "postgres", "--", "pg_dump", "-C", "app")
     dump = cluster.folder / "old.sql"
     dump.write_text(text)
     assert "--replace" in cluster.holdfast("app", "import", str(dump), "-y", expect=2).stderr

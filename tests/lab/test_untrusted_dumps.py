@@ -23,7 +23,7 @@ layers:
   edge: {{vip: 10.146.0.100}}
 {(POSTGRES.layer() + MARIADB.layer()).replace("files:", "local: [uploads], files:")}\
   mariadb: {{kind: database, engine: galera}}
-  database: {{extensions: [pg_buffercache]}}
+  database: {{extensions: [pg_buffercache], collation: C.UTF-8}}
 """
 AS_POSTGRES = ("runuser", "-u", "postgres", "--")
 CLIENTS = {POSTGRES: (*AS_POSTGRES, "psql", "-XqAt", "-vON_ERROR_STOP=1"), MARIADB: ("mariadb", "-BN")}
