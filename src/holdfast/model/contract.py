@@ -155,7 +155,7 @@ class Releases:
     - ``weaknesses``: findings in the files of the directory.
     - ``refusals``: the reasons not to deploy the layer with those files.
     - ``purge_cache``: the command that deletes the pages cached by the previous release; () for none.
-    - ``build_rules``: the firewall's rules for the build of a layer's image, as the nftables table `BUILD_TABLE`.
+    - ``build_rules``: the firewall's rules for a layer's builds, as the nftables table `BUILD_TABLE`.
     """
 
     source: Callable[[Layer], str] = lambda _layer: ""

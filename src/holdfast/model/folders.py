@@ -82,6 +82,15 @@ def first_container_id(application: Layer) -> int:
     return FIRST_ID + IDS_PER_APP * application.name_hash(ID_RANGES)
 
 
+def builder_id(application: Layer) -> int:
+    """Return the UID and GID of an application's builds, unless they build an image.
+
+    It is not the application's own UID, with which a build could read the secrets of the running application. The IDs
+    lie behind those of all containers, so nothing but a build ever runs under one.
+    """
+    return FIRST_ID + IDS_PER_APP * ID_RANGES + application.name_hash(IDS_PER_APP)
+
+
 def is_system_path(path: str) -> bool:
     """Return whether an absolute path is part of an operating system, a whole home folder, or a user's keys."""
     return bool(_SYSTEM_PATH.fullmatch(path))

@@ -7,7 +7,7 @@ from hashlib import sha256
 
 # Separates the digest of a release's own files from the digest of its dependencies.
 _DIGEST_SEPARATOR = "+"
-# The nftables table that restricts the build of an image while it runs.
+# The nftables table that restricts a build while it runs.
 BUILD_TABLE = "holdfast_build"
 
 

@@ -39,7 +39,7 @@ class BuildInputs:
     - ``secret_variables``: secret variables for the build commands, such as the password of a registry.
     - ``known_pieces``: the pieces of the application's earlier releases, which the server need not send back. A
       *piece* is a large file, or a bundle of small ones, that is sent separately; see `onhost/pieces.py`.
-    - ``first_id``, ``rules``: for an image, the first of the user IDs that build it, and their firewall rules.
+    - ``user_id``, ``rules``: the build's user ID (for an image, the first of a range), and its firewall rules.
     """
 
     release: str
@@ -47,7 +47,7 @@ class BuildInputs:
     source: Tree
     secret_variables: Mapping[str, str]
     known_pieces: frozenset[str] = frozenset()
-    first_id: int = FIRST_ID
+    user_id: int = FIRST_ID
     rules: str = ""
 
 
@@ -81,7 +81,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
                 environment=dict(job.recipe.environment),
                 on_server=job.recipe.on_server,
                 secret_variables=environment,
-                first_id=job.first_id,
+                user_id=job.user_id,
                 rules=job.rules,
                 outputs=missing_outputs,
                 release_dir=release_dir,

@@ -16,7 +16,7 @@ from holdfast.design.refusals import refuse_unsafe_applications
 from holdfast.model.backup import BackupListing
 from holdfast.model.errors import KnownError
 from holdfast.model.event import Event
-from holdfast.model.folders import first_container_id
+from holdfast.model.folders import builder_id, first_container_id
 from holdfast.model.member import Member
 from holdfast.model.parts import PICTURE, RUNBOOK, Effect
 from holdfast.model.probes import Reading
@@ -99,10 +99,10 @@ class Cluster:
             host = max(app_hosts or fleet.wires)
             releases = Releases.beside(self.file)
             secrets = self.vault.operator_secrets_of(layer, recipe.secrets)
-            first_id = first_container_id(self.design.spec.layers[layer])
+            user_id = (first_container_id if recipe.on_server else builder_id)(self.design.spec.layers[layer])
             tables = self.design.hook_results(lambda engine: engine.releases.build_rules, layer)
             rules = next(iter(tables.values()), "")
-            job = BuildInputs(release, recipe, source, secrets, releases.pieces(layer), first_id, rules)
+            job = BuildInputs(release, recipe, source, secrets, releases.pieces(layer), user_id, rules)
             await builds.build(host, fleet.wires[host], job, releases, self.on_event)
 
     async def status(self, thorough: bool = False, fleet: Fleet | None = None) -> Status:

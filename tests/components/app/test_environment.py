@@ -13,6 +13,7 @@ from holdfast.design.design import make_design, weaknesses
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import load
 from holdfast.model.debian import STABLE
+from holdfast.model.folders import builder_id
 from holdfast.model.parts import fill_values
 from holdfast.model.rotation import Phase
 from holdfast.model.spec import Spec
@@ -95,12 +96,13 @@ def test_no_secret_reaches_a_build_or_the_command_line_of_a_container() -> None:
     assert "LOGIN" not in file(make_design(spec_of(LOGIN, IMAGE)), "app@a", "/etc/systemd/system/app.service")
 
 
-def test_the_build_of_an_image_has_the_firewall_rules_of_its_application() -> None:
-    design = make_design(spec_of("", IMAGE))
+@pytest.mark.parametrize("options", [IMAGE, PROGRAM])
+def test_a_build_has_the_firewall_rules_of_its_application(options: str) -> None:
+    design = make_design(spec_of("", options))
     (table,) = design.hook_results(lambda engine: engine.releases.build_rules, "app").values()
     chain = table[table.index("chain of-app {") :].removesuffix("}\n")
     assert chain in file(design, "firewall@a", "/etc/holdfast/outgoing.nft")
-    assert "jump of-app" in table
+    assert f"skuid {builder_id(design.spec.layers['app'])} jump of-app" in table
     assert 'skuid "' not in table, "no user exists before the first apply"
 
 

@@ -346,6 +346,7 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
             "release_dir": "/releases/1",
             "dependencies_dir": "",
             "on_server": False,
+            "user_id": archives.NOBODY,
             "finish": [],
             "environment": {},
             "known_pieces": [],

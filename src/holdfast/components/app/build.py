@@ -83,8 +83,6 @@ from holdfast.model.terms import HttpTerms, KeptFilesTerms
 
 # Installing this keeps an application's Debian package from asking questions and creating a database on each host.
 NO_DBCONFIG_PACKAGE = "dbconfig-no-thanks"
-# The user that runs a release's build commands.
-BUILDER = UntrustedUser(User("nobody"))
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
@@ -127,7 +125,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         offers=(offer, *_backup_offers(spec, layer, host)),
         needs=tuple(needs),
         user=app_name(layer),
-        untrusted_users=(_untrusted_user(spec, layer), BUILDER),
+        untrusted_users=(_untrusted_user(spec, layer),),
         identities=("lock",) if options.needs_dcs else (),
     )
 

@@ -12,6 +12,7 @@ from holdfast.components.firewall.lockout import lockout_parts
 from holdfast.components.firewall.readings import RELOADED_MARKER
 from holdfast.model.component import FIREWALL_TABLES, TUNNEL_INTERFACE, Context, Flow
 from holdfast.model.egress import EgressRules
+from holdfast.model.folders import builder_id
 from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User, running_unit
 from holdfast.model.recipe import BUILD_TABLE
 from holdfast.model.spec import Spec
@@ -123,26 +124,28 @@ def render_duplication_table(context: Context) -> str:
 
 def render_outgoing_table(context: Context) -> str:
     """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
-    return _render_egress(context.spec, OUTGOING_TABLE, context.egress, only_ids=False)
+    return _render_egress(context.spec, OUTGOING_TABLE, context.egress)
 
 
 def render_build_table(context: Context, layer: str) -> str | None:
-    """Return the table that restricts the build of a layer's image; None if this host runs no such image.
+    """Return the table that restricts a layer's builds; None if this host does not run the layer.
 
     A build comes before the apply, so the outgoing table may not know the layer yet, and its user may not exist.
     """
-    allowed = tuple(each for each in context.egress.allowed if each.untrusted.layer == layer and each.untrusted.ids)
+    allowed = tuple(each for each in context.egress.allowed if each.untrusted.layer == layer)
     rules = replace(context.egress, allowed=allowed, unauthenticated=())
-    return _render_egress(context.spec, BUILD_TABLE, rules, only_ids=True) if allowed else None
+    return (
+        _render_egress(context.spec, BUILD_TABLE, rules, builder_id(context.spec.layers[layer])) if allowed else None
+    )
 
 
-def _render_egress(spec: Spec, table: str, rules: EgressRules, *, only_ids: bool) -> str:
+def _render_egress(spec: Spec, table: str, rules: EgressRules, builder: int | None = None) -> str:
     user_names = (allowance.untrusted.user.name for allowance in rules.allowed)
     # The rules mark the connections of each untrusted user with a number. It is a checksum of the user's name, so
     # that it stays the same when other users are added.
     marks = {name: crc32(name.encode()) for name in user_names}
     values = {"table": table, "rules": rules, "members": _trusted_addresses(spec), "marks": marks}
-    return render(__package__, "outgoing.nft.j2", only_ids=only_ids, **values)
+    return render(__package__, "outgoing.nft.j2", builder=builder, **values)
 
 
 def _trusted_addresses(spec: Spec) -> list[str]:

@@ -15,8 +15,8 @@ import subprocess
 import tarfile
 import time
 from collections import deque
-from collections.abc import Iterable, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO
 
@@ -24,9 +24,10 @@ from holdfast.host import commands, files
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import LEDGER, read_ledger
 from holdfast.host.locks import LockBusyError, hold_lock
+from holdfast.model.recipe import BUILD_TABLE
 from holdfast.runner.onhost import image_build
 from holdfast.runner.onhost import packages as apt
-from holdfast.runner.onhost.archives import NOBODY, chown_tree, receive_stdin
+from holdfast.runner.onhost.archives import chown_tree, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
 from holdfast.runner.onhost.processes import run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
@@ -43,6 +44,7 @@ MAX_ROOT_AGE_S = 14 * 86400.0
 DEPENDENCIES_KEPT = 3
 # The timeout of each build command. It is generous, because the operator can always cancel a build.
 TIMEOUT_S = 86400.0
+NFT_TIMEOUT_S = 60.0
 # systemd reads the build's secret variables from this file. On a command line, any user could see them.
 SECRETS_FILE = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
@@ -54,8 +56,8 @@ ERROR_LINE_COUNT = 40
 SANDBOX_PROPERTIES = (
     *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "NoNewPrivileges=yes", "CapabilityBoundingSet="),
     *("ProtectProc=invisible", "ProtectControlGroups=yes", "ProtectKernelTunables=yes", "RestrictSUIDSGID=yes"),
+    *("PrivateIPC=yes", "TemporaryFileSystem=/dev/shm:mode=1777"),
 )
-AS_NOBODY = (f"--uid={NOBODY}", f"--gid={NOBODY}", *(f"--property={each}" for each in SANDBOX_PROPERTIES), "--")
 # The services that customers use take priority over a build.
 RESOURCE_PROPERTIES = (*LOW_PRIORITY_PROPERTIES, "OOMScoreAdjust=900", "MemoryMax=70%")
 TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--numeric-owner")
@@ -67,7 +69,7 @@ def answer(request: BuildRequest) -> Data:
 
     The request has the fields of a `Recipe`. Among them, ``install`` and ``finish`` are the shell commands that build
     the dependencies and the release, and ``on_server`` means that they build an image. It also has:
-    - ``first_id``, ``rules``: see `image_build.py`.
+    - ``user_id``, ``rules``: the user and group ID of the build commands, and the firewall's rules for that ID.
     - ``outputs``: what to build: "dependencies", "release" or both.
     - ``release_dir``, ``dependencies_dir``: the directories in which servers keep the release and its dependencies.
     - ``known_pieces``: the pieces of the release that need not be sent back.
@@ -86,20 +88,31 @@ def answer(request: BuildRequest) -> Data:
         files.make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
         files.replace(SECRETS_FILE, request["secret_variables"].encode(), 0o600)
         try:
-            run_recipe(request, source)
+            with firewall_rules(request["rules"]):
+                run_recipe(request, source)
         finally:
             files.remove(SECRETS_FILE.parent)
     return {}
+
+
+@contextmanager
+def firewall_rules(rules: str) -> Iterator[None]:
+    """Keep the table `BUILD_TABLE` in force while the block runs. Raises HostError."""
+    ensure_packages(["nftables"], masked=False)
+    commands.run(["nft", "--file=-"], NFT_TIMEOUT_S, stdin_data=rules.encode()).stdout_or_raise()
+    try:
+        yield
+    finally:
+        run(["nft", "delete", "table", "inet", BUILD_TABLE])
 
 
 def run_recipe(request: BuildRequest, source: IO[bytes]) -> None:
     """Build the requested ``outputs``, and send them to the operator. Raises HostError."""
     if request["on_server"]:
         ensure_packages(request["packages"])
-        with image_build.prepared(FOLDER / "server", request) as root:
-            build_release(root, None, request, source)
+        build_release(image_build.prepare_root(FOLDER / "server", request), None, request, source)
         return
-    root = ensure_build_root(request["packages"], request["home"])
+    root = ensure_build_root(request["packages"], request["home"], request["user_id"])
     dependencies_dir = path_in_root(root, request["dependencies_dir"]) if request["install"] else None
     if dependencies_dir and (unfinished_marker(dependencies_dir).exists() or not dependencies_dir.exists()):
         install_dependencies(root, dependencies_dir, request)
@@ -109,12 +122,12 @@ def run_recipe(request: BuildRequest, source: IO[bytes]) -> None:
         build_release(root, dependencies_dir, request, source)
 
 
-def ensure_packages(packages: list[str]) -> None:
-    """Install packages on this server, with their services masked. Raises HostError."""
-    apt.install(read_ledger(), [{"key": f"package:{name}", "name": name, "masked": True} for name in packages])
+def ensure_packages(packages: list[str], *, masked: bool = True) -> None:
+    """Install packages on this server, by default with their services masked. Raises HostError."""
+    apt.install(read_ledger(), [{"key": f"package:{name}", "name": name, "masked": masked} for name in packages])
 
 
-def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
+def ensure_build_root(packages: list[str], releases_dir: str, user_id: int) -> Path:
     """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises HostError.
 
     Each application has its own root, so that its files cannot get into the release of another application. The
@@ -127,7 +140,8 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{unfinished_root}/")]):
             run_checked(["umount", "--lazy", mount_point])
         files.remove(unfinished_root)
-    if root.exists() and time.time() - root.stat().st_mtime > MAX_ROOT_AGE_S:
+    home = path_in_root(root, BUILD_HOME)
+    if root.exists() and (time.time() - root.stat().st_mtime > MAX_ROOT_AGE_S or home.lstat().st_uid != user_id):
         # Rename it first: a partly removed root must not be mistaken for a fresh one.
         files.move(root, root.with_suffix(".new"))
         files.remove(root.with_suffix(".new"))
@@ -148,14 +162,23 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         options += [f"--aptopt={setting}" for setting in mirror_settings]
         mirrors = [str(path) for path in apt_sources if path.is_file() and path.read_text().strip()]
         run_with_progress(["mmdebstrap", *options, codename, str(new_root), *mirrors], "creating the build root")
-        files.make_folder(path_in_root(new_root, BUILD_HOME), 0o755, NOBODY, NOBODY)
+        files.make_folder(path_in_root(new_root, BUILD_HOME), 0o755, user_id, user_id)
         files.move(new_root, root)
+    # systemd looks the user up on the server, and programs such as npm do so in the build root.
+    for system_root in ("/", root):
+        user_line = f'u holdfast-build-{user_id} {user_id} "Holdfast builds" {BUILD_HOME}'
+        run_checked(["systemd-sysusers", f"--root={system_root}", "--inline", user_line])
     # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
         if files.is_file(Path(path)):
             with files.open_for_reading(Path(path)) as file:
                 files.replace(path_in_root(root, path), file.read(), 0o644)
     return root
+
+
+def user_sandbox(user_id: int) -> tuple[str, ...]:
+    """Return the arguments of systemd-run that come before a command in the build root."""
+    return (f"--uid={user_id}", f"--gid={user_id}", *(f"--property={each}" for each in SANDBOX_PROPERTIES), "--")
 
 
 def path_in_root(root: Path, path: str) -> Path:
@@ -178,8 +201,9 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: BuildReque
         files.make_folder(dependencies_dir, 0o755, 0, 0)
         for name, text in request["inputs"].items():
             files.replace(dependencies_dir / name, text.encode(), 0o644)
-        chown_tree(dependencies_dir, NOBODY)
-        run_build_commands(root, request["dependencies_dir"], request["install"], {"PATH": SYSTEM_PATH}, AS_NOBODY)
+        chown_tree(dependencies_dir, request["user_id"])
+        sandbox = user_sandbox(request["user_id"])
+        run_build_commands(root, request["dependencies_dir"], request["install"], {"PATH": SYSTEM_PATH}, sandbox)
         check_build_output(dependencies_dir)
     except BaseException:
         files.remove(dependencies_dir)
@@ -205,11 +229,11 @@ def build_release(root: Path, dependencies_dir: Path | None, request: BuildReque
         for name in links:
             files.link(release_dir / name, f"{request['dependencies_dir']}/{name}")
         if request["on_server"]:
-            owner, sandbox, bin_dirs = request["first_id"], image_build.sandbox(request, BUILD_HOME), []
+            sandbox, bin_dirs = image_build.sandbox(request, BUILD_HOME), []
         else:
-            owner, sandbox = NOBODY, AS_NOBODY
+            sandbox = user_sandbox(request["user_id"])
             bin_dirs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
-        chown_tree(release_dir, owner)
+        chown_tree(release_dir, request["user_id"])
         environment = request["environment"] | {"PATH": ":".join((*bin_dirs, SYSTEM_PATH))}
         run_build_commands(root, request["release_dir"], request["finish"], environment, sandbox)
         send_release(release_dir, links, request["known_pieces"])

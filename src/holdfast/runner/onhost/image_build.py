@@ -1,17 +1,13 @@
 """The sandbox in which podman builds, fetches or loads an application's image.
 
-Podman runs as the root of a user namespace with the IDs of the application's containers, from ``first_id`` on. So
+Podman runs as the root of a user namespace with the IDs of the application's containers, from ``user_id`` on. So
 whatever a Containerfile makes podman do, it does without privileges, and under the firewall's ``rules``.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.host import commands, files
-from holdfast.model.recipe import BUILD_TABLE
+from holdfast.host import files
 from holdfast.model.volumes import IDS_PER_APP
-from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.requests import BuildRequest
 
 # Each application has a folder in both: its store of images, and a home folder that lasts until the next boot.
@@ -25,27 +21,21 @@ VISIBLE_PATHS = (
 SCRATCH_PATHS = ("/run", "/dev/shm", "/var/cache/containers", "/usr/local/lib")  # noqa: S108
 # Only the user namespace's root can raise this limit, and RUN lines lack the capability for that.
 _WITHOUT_USER_NAMESPACES = 'echo 0 > /proc/sys/user/max_user_namespaces && exec "$@"'
-NFT_TIMEOUT_S = 60.0
 
 
-@contextmanager
-def prepared(roots: Path, request: BuildRequest) -> Iterator[Path]:
-    """Yield the build's root directory, below ``roots``, while its firewall rules are in force. Raises HostError."""
-    name, first_id = Path(request["home"]).name, request["first_id"]
+def prepare_root(roots: Path, request: BuildRequest) -> Path:
+    """Create the build's folders, and return its root directory, below ``roots``. Raises HostError."""
+    name, first_id = Path(request["home"]).name, request["user_id"]
     for parent in (STORES, HOMES):
         files.make_folder(parent, 0o700, 0, 0)
         files.make_folder(parent / name, 0o700, first_id, first_id)
     files.make_folder(roots / name, 0o755, 0, 0)
-    commands.run(["nft", "--file=-"], NFT_TIMEOUT_S, stdin_data=request["rules"].encode()).stdout_or_raise()
-    try:
-        yield roots / name
-    finally:
-        run(["nft", "delete", "table", "inet", BUILD_TABLE])
+    return roots / name
 
 
 def sandbox(request: BuildRequest, home: str) -> tuple[str, ...]:
     """Return the arguments of systemd-run that come before a build command. ``home`` is the command's HOME."""
-    name, first_id = Path(request["home"]).name, request["first_id"]
+    name, first_id = Path(request["home"]).name, request["user_id"]
     properties = (
         *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "PrivateIPC=yes"),
         f"BindReadOnlyPaths={' '.join(f'-{path}' for path in VISIBLE_PATHS)}",

@@ -112,7 +112,7 @@ class BuildRequest(TypedDict):
     environment: dict[str, str]
     on_server: bool
     secret_variables: str
-    first_id: int
+    user_id: int
     rules: str
     outputs: list[str]
     release_dir: str
