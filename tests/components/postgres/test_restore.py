@@ -122,6 +122,17 @@ def test_after_a_site_switch_a_time_is_refused_without_heartbeats(
         note_of("2026-12-18T11:00:00+00:00", [])
 
 
+def test_the_heartbeats_that_a_refused_restore_has_left_do_not_count(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    records.write(tmp_path / "term.json", Term(3, "north"))
+    monkeypatch.setattr(recovery_target, "TERM_FILE", str(tmp_path / "term.json"))
+    monkeypatch.setattr(recovery_target, "read_saved_heartbeats", lambda _: [(1, "a", 10.0), (2, "a", 20.0)])
+    refused = RestoreRecord("latest", is_irreversible=True)
+    with pytest.raises(HostError, match="--latest first"):
+        recovery_target.list_restore_choices(facts(), "2026-12-18T11:00:00+00:00", refused, [])
+
+
 def test_without_heartbeats_the_latest_data_must_be_from_after_the_takeover(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

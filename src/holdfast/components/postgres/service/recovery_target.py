@@ -76,7 +76,9 @@ def list_restore_choices(
         if target == pending_restore.requested_target:
             return [pending_restore]
         # The cluster is half restored, so the former leader and its timeline must be taken from the pending restore.
-        new_restore = plan_restore(facts, target, past_restores, hosts)
+        new_restore = plan_restore(
+            facts, target, past_restores, hosts, is_data_lost=bool(pending_restore.is_irreversible)
+        )
         return [
             replace(
                 new_restore,
@@ -99,14 +101,22 @@ def list_restore_choices(
 
 
 def plan_restore(
-    facts: MemberFacts, target: str, past_restores: Sequence[RestoreRecord], hosts: Sequence[str] = ()
+    facts: MemberFacts,
+    target: str,
+    past_restores: Sequence[RestoreRecord],
+    hosts: Sequence[str] = (),
+    *,
+    is_data_lost: bool = False,
 ) -> RestoreRecord:
-    """Return the record of a new restore. Raises HostError if the recovery target does not exist."""
+    """Return the record of a new restore. Raises HostError if the recovery target does not exist.
+
+    ``is_data_lost``: the data directory has only what a failed restore left there, whose heartbeats prove nothing.
+    """
     record = RestoreRecord(target, planned_at=datetime.now(UTC).isoformat())
     if "@" in target:
         return with_other_site_target(facts, record, hosts)
     live_heartbeats = query_heartbeats(facts) if hosts else []
-    known_heartbeats = live_heartbeats or read_saved_heartbeats(facts)
+    known_heartbeats = live_heartbeats or ([] if is_data_lost else read_saved_heartbeats(facts))
     lineage_options_at = partial(lineage_options, known_heartbeats)
     if not known_heartbeats and have_sites_switched():
         if target == "latest":
