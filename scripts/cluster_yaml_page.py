@@ -51,9 +51,13 @@ def _document(found: Mapping[str, Any]) -> Iterator[str]:
 def _layers(found: Mapping[str, Any]) -> Iterator[str]:
     yield _EVERY_LAYER
     for layer, node in found["properties"]["layers"]["properties"].items():
+        earlier: dict[str, Any] = {}
         for form in (form for form in node.get("anyOf", [node]) if "properties" in form):
             engine = form["properties"]["engine"]["const"]
             own = {key: each for key, each in form["properties"].items() if key not in ("kind", "engine", "hosts")}
+            # Engines of one kind share some options.
+            own |= {key: each | {"description": "As above."} for key, each in own.items() if earlier.get(key) == each}
+            earlier |= form["properties"]
             default = "" if "engine" in form.get("required", ()) else " (default)"
             yield _section(f"layers.{layer}: {engine}{default}", form | {"properties": own}, f"layers.{layer}", found)
 
