@@ -181,7 +181,7 @@ def test_a_live_import_keeps_the_answers_or_is_refused(pair: Pair, name: str) ->
 def test_an_application_that_owned_its_tables_still_sees_all_rows(pair: Pair) -> None:
     move = create_move(pair, f"{INVOICES} REVOKE ALL ON invoices FROM web;")
     assert move.follower.examine().refusals == ()
-    dump = make_dump(move, "--create", "--no-owner", "--no-privileges")
+    dump = make_dump(move, "--no-owner", "--no-privileges")
     with pytest.raises(DumpError, match="bypass their row security"):
         import_dump(move, dump)
     import_dump(move, b"-- The application owns every table.\n" + dump)
@@ -191,11 +191,11 @@ def test_an_application_that_owned_its_tables_still_sees_all_rows(pair: Pair) ->
 @pytest.mark.parametrize("option", ["-Fp", "--inserts"])
 def test_the_old_servers_time_zone_is_noticed_in_the_rows(pair: Pair, option: str) -> None:
     move = create_move(pair, f"{VISITS} ALTER TABLE visits ADD note text DEFAULT '2020-02-02 10:00:00+03';")
-    import_dump(move, make_dump(move, option), CODE_POINT_DUMPS)
+    import_dump(move, make_dump(move, option))
     with pytest.raises(DumpError, match=r"local times \(\+09\)"):
-        import_dump(move, make_dump(move, option, timezone="Asia/Tokyo"), CODE_POINT_DUMPS)
+        import_dump(move, make_dump(move, option, timezone="Asia/Tokyo"))
     move.on_new("""ALTER DATABASE :"DBNAME" SET timezone = 'Asia/Tokyo';""")
-    import_dump(move, make_dump(move, option, timezone="Asia/Tokyo"), CODE_POINT_DUMPS)
+    import_dump(move, make_dump(move, option, timezone="Asia/Tokyo"))
 
 
 def test_a_hosters_schema_of_extensions_stays_on_the_search_path(pair: Pair) -> None:
@@ -227,7 +227,7 @@ def test_a_refusal_says_how_to_leave_out_a_hosters_schema(pair: Pair, option: st
     move = create_move(pair, schema)
     with pytest.raises(DumpError, match=f"{cause}.*--exclude-schema"):
         import_dump(move, make_dump(move, option))
-    import_dump(move, make_dump(move, "--create", "--exclude-schema=realtime"))
+    import_dump(move, make_dump(move, "--exclude-schema=realtime"))
 
 
 @pytest.mark.parametrize(
@@ -235,24 +235,24 @@ def test_a_refusal_says_how_to_leave_out_a_hosters_schema(pair: Pair, option: st
     [
         "VALUES ('adam'), ('Zoe')",
         "SELECT 'adam' FROM generate_series(1, 2000) UNION ALL VALUES ('Zoe')",
+        "SELECT 'adam' FROM generate_series(1, 100000)",
         "VALUES ('ab'), ('a c')",
-        "SELECT 'none so far' WHERE false",
-        "VALUES (ARRAY['adam'])",
+        "VALUES (ARRAY['adam']), (ARRAY['Zoe'])",
         """VALUES ('{"name": "adam"}'::jsonb), ('{"name": "Zoe"}')""",
     ],
-    ids=["case", "late-row", "space", "empty", "array", "json"],
+    ids=["case", "late-row", "many-rows", "space", "array", "json"],
 )
-def test_a_dump_with_text_needs_its_sort_order(pair: Pair, rows: str) -> None:
+def test_a_dump_without_its_sort_order_is_refused_if_that_matters(pair: Pair, rows: str) -> None:
     move = create_move(pair, f"CREATE TABLE names (name) AS {rows};", ENGLISH)
-    with pytest.raises(DumpError, match=r"does not name its sort order.*public\.names\.name"):
+    with pytest.raises(DumpError, match=r"sort order, which matters for public\.names\.name"):
         import_dump(move, make_dump(move))
     import_dump(move, make_dump(move), CODE_POINT_DUMPS)
 
 
-def test_a_dump_without_text_needs_no_sort_order(pair: Pair) -> None:
-    move = create_move(pair, f'{VISITS} ALTER TABLE visits ADD code text COLLATE "C";', ENGLISH)
+def test_a_dump_whose_rows_sort_alike_everywhere_needs_no_sort_order(pair: Pair) -> None:
+    move = create_move(pair, "CREATE TABLE names (name) AS VALUES ('Zoe Berg'), ('Adam Ash'), (NULL);", ENGLISH)
     import_dump(move, make_dump(move))
-    assert move.on_new("SELECT count(*) FROM visits;") == "1"
+    assert move.on_new("SELECT count(*) FROM names;") == "3"
 
 
 def test_an_export_of_an_earlier_version_needs_no_collation(pair):

@@ -34,7 +34,8 @@ from holdfast.components.postgres.import_traps import (
     END_SESSIONS_SQL,
     LOCALE_PREFIX,
     SOLE_OWNER_LINE,
-    build_dump_traps,
+    build_cluster_traps,
+    build_row_traps,
     build_schema_traps,
     build_settings_sql,
     build_traps_query,
@@ -188,7 +189,7 @@ def load_dump(
     """
     refusals: list[str] = []
     translator, has_rows = DumpTranslator(), False
-    list_cluster_traps = partial(build_dump_traps, translator.origin, accepts_code_points=accepts_code_points)
+    list_cluster_traps = partial(build_cluster_traps, translator.origin, accepts_code_points=accepts_code_points)
     yield _query(_BEGIN)
     yield _query(f"DROP SCHEMA IF EXISTS {_HOLDFAST_SCHEMA} CASCADE")
     dropped_extensions = (yield from _drop_extensions()) if replace else ()
@@ -215,7 +216,8 @@ def load_dump(
         raise DumpError("\n".join((reason, *(f"refused earlier: {refusal}" for refusal in refusals)))) from None
     yield _query(_RESET_SESSION)
     yield _query(_SHOW_ALL_ROWS)
-    yield from _refuse_traps({_TIME_ZONE_TRAP: _build_time_zone_query(translator)})
+    row_traps = build_row_traps(translator.origin, accepts_code_points=accepts_code_points)
+    yield from _refuse_traps({_TIME_ZONE_TRAP: _build_time_zone_query(translator)} | row_traps)
     yield _query("ROLLBACK TO all_rows")
     yield from _refuse_traps(build_schema_traps(translator.origin) | list_cluster_traps())
     settings = build_settings_sql(choose_settings(translator.origin), database)

@@ -51,18 +51,25 @@ _ROLE_NAME_QUERY = f"""SELECT name FROM (
     WHERE regexp_replace(expression, $$'[^']*'|"[^"]*"$$, '', 'g')
         ~ '[[:<:]](CURRENT_USER|SESSION_USER|CURRENT_ROLE|USER|pg_has_role|PG_HAS_ROLE)[[:>:]]'"""
 _UNKNOWN_ORDER_TRAP = Trap(
-    "the dump does not name its sort order, which matters for text such as {}",
+    "the dump does not name its sort order, which matters for {}",
     "dump again with pg_dump -Fc or --create, or give the database layer a `collation` "
     "(docs/how-to/move-in-postgres.md). To sort by code point (Z before a), write `collation: C.UTF-8`",
 )
-# Finds a column whose text is sorted by the database's own order, if that is by code point. The rows cannot show that
-# the order is irrelevant: queries sort expressions too, and more rows will come.
-_TEXT_COLUMN_QUERY = f"""SELECT format('%s.%I', name, attname)
+# Sorting more rows than this would take too long, so their order is assumed to matter.
+_SORTED_ROWS_MAX = 100_000
+# Finds a column whose values a language would sort differently than the database, if that sorts by code point.
+# ICU stands for the languages. Those of glibc also skip spaces and punctuation.
+_LOCALE_DEPENDENT_QUERY = f"""SELECT format('%s.%I', name, attname)
     FROM {RELATIONS} JOIN pg_attribute ON attrelid = relation.oid
-    WHERE (attcollation = '"default"'::regcollation OR atttypid IN ('json'::regtype, 'jsonb'::regtype))
-        AND relkind NOT IN ('i', 'I') AND NOT attisdropped
+    WHERE CASE WHEN relkind = 'r' AND NOT attisdropped
+        AND (attcollation = '"default"'::regcollation OR atttypid IN ('json'::regtype, 'jsonb'::regtype))
         AND (SELECT datlocprovider <> 'i' FROM pg_database WHERE datname = current_database())
-    ORDER BY 1 LIMIT 1"""
+    THEN query_to_xml(format($$SELECT FROM (SELECT %I::text AS t FROM %s LIMIT {_SORTED_ROWS_MAX}) AS sample
+        HAVING count(*) = {_SORTED_ROWS_MAX}
+        OR array_agg(t ORDER BY t) <> array_agg(t ORDER BY t COLLATE "und-x-icu")
+        OR array_agg(t ORDER BY t)
+            <> array_agg(t ORDER BY regexp_replace(t COLLATE "und-x-icu", '[^[:alnum:]]', '', 'g'), t)$$,
+        attname, name), false, true, '')::text <> '' END LIMIT 1"""
 
 
 @dataclass(slots=True)
@@ -178,13 +185,12 @@ def build_cluster_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Tr
     }  # fmt: skip
 
 
-def build_dump_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Trap, str]:
-    """Return the traps to look for in the cluster's database once the tables of a dump exist."""
+def build_row_traps(origin: Origin, *, accepts_code_points: bool) -> dict[Trap, str]:
+    """Return the traps to look for in the rows of a loaded dump."""
     # Exports from before version 2.0 have no mark of their own. Their cluster sorted by code point.
     is_export = origin.is_sole_owner or (origin.resembles_export and not origin.roles)
     is_order_known = bool(origin.locale) or is_export or accepts_code_points
-    order_traps = {} if is_order_known else {_UNKNOWN_ORDER_TRAP: _TEXT_COLUMN_QUERY}
-    return build_cluster_traps(origin, accepts_code_points=accepts_code_points) | order_traps
+    return {} if is_order_known else {_UNKNOWN_ORDER_TRAP: _LOCALE_DEPENDENT_QUERY}
 
 
 def build_traps_query(queries: Mapping[Trap, str]) -> str:
