@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from holdfast.components.app.spec import port_of
+from holdfast.lab.processes import find_running_machines
 from tests.support.lab.cluster import own_cluster
 from tests.support.lab.edges import seconds_until
 
@@ -164,6 +165,18 @@ def test_a_crash_restarts_no_neighbour(cluster):
     assert main_pids(cluster, *neighbours) == before
 
 
+def test_a_start_that_cannot_be_prepared_fails_at_once_and_is_retried(cluster):
+    drop_in = "/run/systemd/system/app-site.service.d"
+    script = f"""
+    mkdir -p {drop_in}; printf '[Service]\\nExecStartPre=/bin/false\\n' > {drop_in}/fail.conf
+    systemctl daemon-reload; timeout 20 systemctl restart app-site; echo $?
+    rm -r {drop_in}; systemctl daemon-reload
+    """
+    assert cluster.inside("a", "sh", "-c", script) == "1\n"
+    seconds_until(lambda: ask(cluster, "site", "/") == "ok 200", 20)
+    time.sleep(3)
+
+
 def test_php_and_its_web_server_are_restarted_alone(cluster):
     (script,) = main_pids(cluster, "app-site")
 
@@ -244,6 +257,18 @@ def test_a_single_instance_serves_until_its_worker_has_finished(cluster):
     assert read(cluster, "/var/lib/app-solo/mail", holder)
     assert "app-solo-worker-stubborn.service was killed" in output
     assert find_holder() != holder
+
+
+def test_workers_finish_before_a_reboot_and_status_names_the_others(cluster):
+    cluster.inside("a", "rm", "/var/lib/app/invoices")
+    cluster.inside("a", "systemctl", "--no-block", "reboot", check=False)
+    # A lab machine goes off where a server reboots.
+    seconds_until(lambda: "a" not in find_running_machines(cluster.lab.plan.name), 90)
+    cluster.lab.power_on("a")
+    seconds_until(lambda: "WORK_KILLED" in warnings(cluster, "app"), 90)
+    cluster.healthy()
+    assert read(cluster, "/var/lib/app/invoices")
+    assert "app-worker-stubborn.service was killed" in warnings(cluster, "app")["WORK_KILLED"]
 
 
 def test_a_worker_that_puts_itself_into_the_background_is_refused_with_the_reason(cluster):

@@ -113,7 +113,7 @@ def test_each_says_how_long_it_needs_to_end() -> None:
     text = TEXT.replace("mail.py", "mail.py, stop_within: 20min").replace('"03:00"', '"03:00", stop_within: 2h')
     made = design(text)
     found = files(made)
-    assert "stop-program program app 1200 0 " in found["app-worker-mail.service"]
+    assert "stop-program program app 1200 0\n" in found["app-worker-mail.service"]
     assert json.loads(found["settings.json"])["jobs"]["clean"]["stop_within_s"] == 7200
     patience = {part.timeout_s for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
     assert patience == {120 + 1200 + 2 * 60}

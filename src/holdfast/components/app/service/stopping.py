@@ -1,9 +1,9 @@
 """Stop a web server or a worker without losing its work, and record what is lost nevertheless. Runs as its ExecStop.
 
-stopping requests APPLICATION LIMIT_S PORT MAIN_PID    wait for the requests that are in flight
-stopping program APPLICATION LIMIT_S PORT MAIN_PID     end the main process, and then the processes that it leaves
-stopping container APPLICATION LIMIT_S PORT MAIN_PID   end podman; the container's init ends the processes inside
-stopping memory APPLICATION LIMIT_S PORT MAIN_PID      record that the kernel has killed a process of the unit
+stopping requests APPLICATION LIMIT_S PORT    wait for the requests that are in flight
+stopping program APPLICATION LIMIT_S PORT     end the main process, and then the processes that it leaves
+stopping container APPLICATION LIMIT_S PORT   end podman; the container's init ends the processes inside
+stopping memory APPLICATION                   record that the kernel has killed a process of the unit
 
 systemd alone would signal either all processes at once, which aborts the jobs of a worker's children, or only the
 main one, and kill the rest as soon as a wrapper script has ended. PORT is 0 if there are no streams to close.
@@ -27,6 +27,7 @@ IDLE_STREAM_S = 10
 # A response is complete when the server has sent nothing more for this long.
 RESPONSE_PAUSE_MS = 500
 SS_TIMEOUT_S = 20.0
+ADVICE = "`stop_within` allows more time"
 
 
 class Connection(NamedTuple):
@@ -131,28 +132,33 @@ def end_processes(cgroup: Path, main_pid: int, limit_s: int, port: str, is_conta
     return False
 
 
-def main(verb: str, application: str, limit: str, port: str, main_pid: str) -> None:
-    """Run a subcommand. ``main_pid`` is "" if the program has exited by itself."""
-    if not main_pid:
-        return
-    cgroup = Path("/sys/fs/cgroup", Path("/proc/self/cgroup").read_text().strip().rpartition("0::/")[2])
-    unit, advice = cgroup.name, "`stop_within` allows more time"
-    if verb == "memory":
-        interruptions.record(
-            application, unit, f"a process of {unit} was killed for lack of memory; see `memory_limit`"
-        )
-        return
-    if verb == "requests":
-        if count := wait_for_requests(port, int(limit)):
-            text = f"{unit} was stopped with {count} unanswered request(s), after waiting {limit} s; {advice}"
-            interruptions.record(application, f"{unit}.requests", text)
-        return
+def stop_program(cgroup: Path, main_pid: int, limit_s: int, port: str, is_container: bool) -> str:
+    """Stop a unit's processes, and describe the work that is lost, if any. ``main_pid`` is 0 if it has exited."""
     # The gate of a second site keeps a process of its own in the unit.
-    detached = {name for pid, name in find_top_processes(cgroup).items() if pid != int(main_pid)} - {"site-gate"}
-    if not end_processes(cgroup, int(main_pid), int(limit), port, verb == "container"):
-        interruptions.record(application, unit, f"{unit} was killed {limit} s after SIGTERM; {advice}")
-    elif detached and verb == "program":
-        text = f"background processes of {unit} were ended with SIGTERM: {', '.join(sorted(detached)[:5])}"
+    others = {name for pid, name in find_top_processes(cgroup).items() if pid != main_pid} - {"site-gate"}
+    unit, background = cgroup.name, "" if is_container else ", ".join(sorted(others)[:5])
+    if not main_pid:
+        advice = "its command must stay in the foreground, and wait for them"
+        return background and f"{unit} exited, so its background processes ({background}) were killed; {advice}"
+    if not end_processes(cgroup, main_pid, limit_s, port, is_container):
+        return f"{unit} was killed {limit_s} s after SIGTERM; {ADVICE}"
+    return background and f"background processes of {unit} were ended with SIGTERM: {background}"
+
+
+def main(verb: str, application: str, limit: str = "0", port: str = "0") -> None:
+    """Run a subcommand for the unit that this process runs in."""
+    cgroup = Path("/sys/fs/cgroup", Path("/proc/self/cgroup").read_text().strip().rpartition("0::/")[2])
+    unit = cgroup.name
+    # With $MAINPID in the unit, systemd would log a warning whenever the program has exited by itself.
+    main_pid = int(commands.systemctl("show", "--property=MainPID", "--value", unit).stdout_or_raise())
+    if verb == "memory":
+        text = f"a process of {unit} was killed for lack of memory; see `memory_limit`"
+        interruptions.record(application, unit, text)
+    elif verb == "requests":
+        if main_pid and (count := wait_for_requests(port, int(limit))):
+            text = f"{unit} was stopped with {count} unanswered request(s), after waiting {limit} s; {ADVICE}"
+            interruptions.record(application, f"{unit}.requests", text)
+    elif text := stop_program(cgroup, main_pid, int(limit), port, verb == "container"):
         interruptions.record(application, unit, text)
 
 
