@@ -15,7 +15,6 @@ from http.client import HTTPException, HTTPSConnection
 import pytest
 from aiohttp import ClientSession
 
-from holdfast.components.haproxy.web import CHANGING_FLAG
 from tests.support.lab.cluster import IGNORED, LabCluster
 from tests.support.lab.edges import NAME, machines
 from tests.support.lab.installed import install_last_release, run
@@ -142,8 +141,6 @@ def test_no_request_fails_before_the_edge_notices_a_stop(site: LabCluster, measu
 
 
 def test_the_way_to_another_hosts_balancer_is_encrypted(site: LabCluster, measured: Measured) -> None:
-    # For some minutes after a change, only requests that are safe to repeat take that way.
-    site.inside("a", "rm", "-f", CHANGING_FLAG)
     try:
         with without_failures(measured, NAME):
             site.inside("a", "systemctl", "stop", "haproxy")
