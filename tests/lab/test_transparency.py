@@ -7,11 +7,14 @@ import subprocess
 import time
 import uuid
 from base64 import b64decode
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 import pytest
 
 from holdfast.components.app.spec import port_of
+from holdfast.components.nginx.build import drain_host
+from holdfast.model.member import Member
 from holdfast.model.terms import EDGE_CACHE_PROGRAM
 from tests.support.http_cases import CASES, HTML, JSON, PUBLIC, STRONG, TEXT, Case, answering, asking
 from tests.support.lab.cluster import own_cluster
@@ -306,6 +309,18 @@ def test_a_copy_stands_in_only_if_no_way_leads_to_the_application(site):
         for host in "ab":
             site.inside(host, "systemctl", "start", "haproxy")
         site.ready()
+
+
+def test_an_edge_host_that_leaves_service_waits_for_its_requests(site):
+    drain = drain_host(site.design.contexts[Member("nginx", "a")])
+    with ThreadPoolExecutor() as pool:
+        slow = pool.submit(one, site, "app", Case(answer={"pieces": [0, 8]}))
+        time.sleep(3)
+        try:
+            assert site.inside("a", *drain.drain_argv).strip() == ""
+            assert slow.result(timeout=2).content == b"0123456789" * 2
+        finally:
+            site.inside("a", *drain.undrain_argv)
 
 
 def test_a_release_or_a_purge_ends_cached_pages(site):

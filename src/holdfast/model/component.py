@@ -229,12 +229,13 @@ class Drain:
     """The commands that take a server out of service and return it to service.
 
     ``settle_s`` is the time that clients get to finish their requests after ``drain_argv``. A client that has nothing
-    to do before a change leaves ``drain_argv`` empty.
+    to do before a change leaves ``drain_argv`` empty. ``waits_s`` is how long that command may wait for requests.
     """
 
     drain_argv: tuple[str, ...]
     undrain_argv: tuple[str, ...]
     settle_s: float = 1.0
+    waits_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

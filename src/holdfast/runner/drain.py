@@ -120,6 +120,6 @@ async def local_services_drained(ctx: RunContext, member: Member) -> AsyncIterat
         for drain in drains:
             # These drains have no timer that ends them, so they are undone after a failure too.
             stack.push_async_callback(ctx.fleet.run, member.host, drain.undrain_argv, COMMAND_TIMEOUT_S)
-            await ctx.fleet.run(member.host, drain.drain_argv, COMMAND_TIMEOUT_S)
+            await ctx.fleet.run(member.host, drain.drain_argv, COMMAND_TIMEOUT_S + drain.waits_s)
             await asyncio.sleep(drain.settle_s)
         yield

@@ -51,6 +51,7 @@ CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # The password file of a staging copy is this prefix followed by the copy's name.
 HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
 RELOAD_PROGRAM, RESTART_PROGRAM = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
+FINISH_PROGRAM = "/usr/local/lib/holdfast/edge-finish"
 CONNECTION_LIMIT_RULES, RESTART_HOLD_RULES = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # How long a restart waits for requests in flight.
 RESTART_DRAIN_S = 2
@@ -156,14 +157,16 @@ def drain(context: Context, server: Member) -> Drain | None:
     return Drain((), (EDGE_CACHE_PROGRAM, "expire", server.component), settle_s=0)
 
 
-def drain_host(_context: Context) -> Drain:
-    """Return a drain that turns keep-alive off: open connections would break when the floating address moves."""
-    return Drain(("install", "-D", "--mode=644", "/dev/null", CLOSING_FLAG), ("rm", "-f", CLOSING_FLAG), settle_s=2.0)
+def drain_host(context: Context) -> Drain | None:
+    """Return a drain that turns keep-alive off, and waits for the requests in flight."""
+    limit_s = NginxOptions.of(context.layer).read_timeout_s
+    return Drain((FINISH_PROGRAM,), ("rm", "-f", CLOSING_FLAG), settle_s=2.0, waits_s=limit_s)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    options = NginxOptions.of(context.layer)
+    options, sockets = NginxOptions.of(context.layer), context.bindings_of(BalancerTerms)[0].offer.terms.sockets
+    finish_script = _render("finish.sh.j2", sockets=sockets, limit_s=options.read_timeout_s)
     return (
         Package("nginx"),
         # nftables limits the connections per client.
@@ -190,6 +193,7 @@ def build(context: Context) -> tuple[Part, ...]:
         ),
         File(RESTART_PROGRAM, _render("restart.sh.j2", drain_s=RESTART_DRAIN_S), mode=0o755),
         File(RELOAD_PROGRAM, _render("reload.sh.j2", max_worker_sets=MAX_OLD_WORKER_SETS), mode=0o755),
+        File(FINISH_PROGRAM, finish_script, mode=0o755),
         systemd_drop_in(UNIT, _render("nginx.service.j2")),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )

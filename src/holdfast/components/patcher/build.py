@@ -125,5 +125,6 @@ def _member_record(neighbour: Neighbour) -> dict[str, Any]:
     if task := neighbour.switchover:
         record["switchover"] = {"argv": task.argv, "what": task.description, "timeout_s": task.timeout_s}
     if drain := neighbour.drain_host:
-        record["drain"] = {"out": drain.drain_argv, "back": drain.undrain_argv, "settle_s": drain.settle_s}
+        times = {"settle_s": drain.settle_s, "waits_s": drain.waits_s}
+        record["drain"] = {"out": drain.drain_argv, "back": drain.undrain_argv, **times}
     return {key: field_value for key, field_value in record.items() if field_value}

@@ -248,7 +248,8 @@ def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: b
 
 
 def _drain(drain: Drain, is_drained: bool) -> None:
-    commands.output(drain.drain_argv, COMMAND_TIMEOUT_S)
+    if note := commands.output(drain.drain_argv, COMMAND_TIMEOUT_S + drain.waits_s).strip():
+        log_progress(note)
     if not is_drained:
         time.sleep(drain.settle_s)
 

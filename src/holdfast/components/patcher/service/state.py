@@ -33,11 +33,12 @@ class Switchover(NamedTuple):
 
 @stored_keys(drain_argv="out", undrain_argv="back")
 class Drain(NamedTuple):
-    """The commands that take a member out of service and return it. ``settle_s`` is the wait after draining."""
+    """The commands that take a member out of service and return it. See `Drain` in `model/component.py`."""
 
     drain_argv: Sequence[str]
     undrain_argv: Sequence[str]
     settle_s: float
+    waits_s: float = 0.0
 
 
 class LocalMember(NamedTuple):
