@@ -280,7 +280,7 @@ def test_a_release_ends_what_is_cached_but_open_tabs_keep_their_scripts(site):
     assert script("old.js", f"If-Modified-Since: {old_time}").status == 304
     assert script("old.js", "Cache-Control: no-cache").status == 404
 
-    assert "withdrawn: 2" in site.holdfast("app", "purge", "--app", "app", "/static/leak.js").stdout
+    assert "withdrawn: 2" in site.holdfast("app", "purge", "--app", "app", "/static/leak.js").stderr
     assert {script("leak.js", way=way).status for way in EDGES} == {404}
     assert contents("old.js") == {b"one"}
 
