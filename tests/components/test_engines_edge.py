@@ -323,7 +323,7 @@ def test_an_application_is_asked_under_the_name_that_visitors_use(options: str, 
     made = design(edge(options), APP)
     asked = file(made, "haproxy@b", "/etc/haproxy/haproxy.cfg")
     assert f' hdr Host "{name}" hdr X-Forwarded-Proto https ' in asked
-    (probe,) = made.components["app"].probes(made.contexts[Member("app", "b")])
+    probe, *_ = made.components["app"].probes(made.contexts[Member("app", "b")])
     assert probe.collect.options["headers"] == {"Host": name, "X-Forwarded-Proto": "https"}
 
 

@@ -292,7 +292,7 @@ def test_among_sites_on_loopback_the_operator_chooses(desk):
         },
         {"compose.yaml": f"{WEB}x-0: &a {'x' * 100_000}\nx-1: [{'*a, ' * 1000}]"},
         {"compose.yaml": WEB, ".env": "A=xx\n" + "A=$A$A\n" * 60},
-        {"compose.yaml": WEB + "".join(f"  web{number}: {{image: a}}\n" for number in range(100))},
+        {"compose.yaml": WEB + "".join(f"  web{number}: {{image: a}}\n" for number in range(400))},
     ],
 )
 def test_what_expands_without_end_is_refused(desk, entries):

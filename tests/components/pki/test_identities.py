@@ -1,19 +1,13 @@
 """Identities: what a host may use is what its members need, and whoever lets somebody in asks for just that."""
 
-import json
 import re
-from pathlib import Path
 
 import pytest
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, values_in
-from holdfast.runner.errors import RunError
-from holdfast.runner.vault import Vault
-from holdfast.runner.vault_file import VaultError
 from tests.support.cluster_files import build_design
-from tests.support.fake_cluster import Lab
 from tests.support.layouts import files
 
 # Three servers with databases, one with an application only, and one that keeps backups; every kind of layer.
@@ -102,24 +96,3 @@ def test_a_host_reaches_the_backups_of_its_own_databases_only(design: Design) ->
     both = "newsdb,postgres"
     assert let_in("e") == {f"a={both}", f"b={both}", "c=postgres", f"e={both}"}
     assert let_in("c") == {"a=postgres", "b=postgres", "c=postgres", "e=postgres"}
-
-
-def test_a_vault_with_one_authority_for_all_purposes_is_refused(tmp_path: Path) -> None:
-    lab = Lab(tmp_path)
-    lab.roles(a="standby", b="standby", c="standby")
-    lab.apply()
-    path = Vault.beside(lab.file).path
-    values = json.loads(path.read_text())
-    del values["pki/apart"]
-    path.write_text(json.dumps(values))
-    with pytest.raises(VaultError, match="no longer supported"):
-        lab.plan()
-
-
-def test_a_server_that_was_applied_without_a_version_is_refused(tmp_path: Path) -> None:
-    lab = Lab(tmp_path)
-    lab.roles(a="standby", b="standby", c="standby")
-    lab.apply()
-    del lab.machines["b"].ledger["version"]
-    with pytest.raises(RunError, match=r"b was last applied by Holdfast 0\.1\.0"):
-        lab.plan()

@@ -20,7 +20,7 @@ IDEMPOTENT = {
     ("systemctl", "try-reload-or-restart"),
     ("rm", "--force"),
     ("etcdctl",),
-    ("python3", "-I"),
+    ("python3", "-Xutf8", "-I"),
     ("setpriv",),
     ("sh", "-c"),
     ("nft",),
@@ -146,7 +146,7 @@ def test_scripts_are_constants(name: str) -> None:
 def scripts(fault: Fault, host: str) -> Iterator[str]:
     for injection in injected(fault, "three", host, *(each for each in everyone("three") if each != host)):
         for argv in (*injection.inject, *injection.heal, *(each.argv for each in injection.evidence)):
-            if injection.host == host and ("-c" in argv[:3] and argv[0] in ("sh", "python3")):
+            if injection.host == host and ("-c" in argv[:4] and argv[0] in ("sh", "python3")):
                 yield argv[argv.index("-c") + 1]
 
 

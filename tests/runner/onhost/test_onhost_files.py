@@ -33,6 +33,8 @@ from tests.support.archives import let_everybody_in, packed
 ME, MINE = os.geteuid(), os.getegid()
 AS_ROOT = pytest.mark.skipif(ME != 0, reason="only root can make devices and give files away")
 READERS = {"open_path", "stat_path", "is_file", "is_folder", "open_for_reading", "digest_of", "link_mark", "flush"}
+# For the operator's own files, such as reports. They follow links, so code on servers must not use them as root.
+UNGUARDED = {"write", "naming"}
 
 
 def entered(place: Any) -> None:
@@ -79,7 +81,7 @@ def test_every_function_that_writes_is_tried_here() -> None:
     functions = (each for each in (vars(files) | vars(archives)).values() if inspect.isfunction(each))
     known = {each.__name__ for each in functions if each.__module__ in (files.__name__, archives.__name__)}
     tried = {name.split()[0] for name in WRITERS}
-    assert {name for name in known if not name.startswith("_")} == READERS | tried
+    assert {name for name in known if not name.startswith("_")} == READERS | UNGUARDED | tried
 
 
 WRITING = re.compile(
