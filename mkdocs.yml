@@ -129,48 +129,48 @@ nav:
       - glossary.md
       - All components: reference/components.md
       - Components:
-          - announcer: components/announcer/README.md
-          - app: components/app/README.md
-          - base: components/base/README.md
-          - dashboard: components/dashboard/README.md
-          - dehydrated: components/dehydrated/README.md
-          - etcd: components/etcd/README.md
-          - exim: components/exim/README.md
-          - firewall: components/firewall/README.md
-          - galera: components/galera/README.md
-          - gluster: components/gluster/README.md
-          - haproxy: components/haproxy/README.md
-          - hardware: components/hardware/README.md
-          - importer: components/importer/README.md
-          - keepalived: components/keepalived/README.md
-          - memcached: components/memcached/README.md
-          - nginx: components/nginx/README.md
-          - patcher: components/patcher/README.md
-          - pgbackrest: components/pgbackrest/README.md
-          - pki: components/pki/README.md
-          - postgres: components/postgres/README.md
-          - prometheus: components/prometheus/README.md
-          - restic: components/restic/README.md
-          - rsync: components/rsync/README.md
-          - sitekeeper: components/sitekeeper/README.md
-          - staging: components/staging/README.md
-          - syslogng: components/syslogng/README.md
-          - tlsproxy: components/tlsproxy/README.md
-          - valkey: components/valkey/README.md
-          - victorialogs: components/victorialogs/README.md
-          - watcher: components/watcher/README.md
-          - wireguard: components/wireguard/README.md
+          - announcer: engines/edge/announcer/README.md
+          - app: engines/app/README.md
+          - base: engines/system/base/README.md
+          - dashboard: engines/metrics/dashboard/README.md
+          - dehydrated: engines/edge/dehydrated/README.md
+          - etcd: engines/database/etcd/README.md
+          - exim: engines/mail/exim/README.md
+          - firewall: engines/system/firewall/README.md
+          - galera: engines/database/mariadb/README.md
+          - gluster: engines/files/gluster/README.md
+          - haproxy: engines/edge/haproxy/README.md
+          - hardware: engines/system/hardware/README.md
+          - importer: features/live_import/engine/README.md
+          - keepalived: engines/edge/keepalived/README.md
+          - memcached: engines/cache/memcached/README.md
+          - nginx: engines/edge/nginx/README.md
+          - patcher: features/patch/engine/README.md
+          - pgbackrest: engines/backup/pgbackrest/README.md
+          - pki: engines/system/pki/README.md
+          - postgres: engines/database/postgres/README.md
+          - prometheus: engines/metrics/prometheus/README.md
+          - restic: engines/backup/restic/README.md
+          - rsync: engines/files/rsync/README.md
+          - sitekeeper: features/sites/engine/README.md
+          - staging: features/staging/engine/README.md
+          - syslogng: engines/logs/syslogng/README.md
+          - tlsproxy: engines/edge/tlsproxy/README.md
+          - valkey: engines/cache/valkey/README.md
+          - victorialogs: engines/logs/victorialogs/README.md
+          - watcher: engines/database/watcher/README.md
+          - wireguard: engines/system/wireguard/README.md
   - Project:
       - CHANGELOG.md
       - compatibility.md
       - SECURITY.md
       - ARCHITECTURE.md
       - Parts of the code:
-          - components/README.md
-          - runner/README.md
+          - engines/README.md
+          - core/README.md
           - host/README.md
-          - lab/README.md
-          - drills/README.md
+          - testing/lab/README.md
+          - testing/drills/README.md
       - CONTRIBUTING.md
       - STYLE.md
 

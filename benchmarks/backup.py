@@ -17,11 +17,11 @@ from statistics import median
 from benchmarks import page
 from benchmarks.plan import HOLDFAST, SHOP, CommandError, cluster, run, say
 from benchmarks.processes import sampling_processes
-from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.customers import CustomerLoad
-from holdfast.drills.history import RequestKind
-from holdfast.lab.lab import lab_obstacle
-from holdfast.wire.http import HttpClient
+from holdfast.clients.http import HttpClient
+from holdfast.testing.drills.clients.base import CustomerPace, LoadPace
+from holdfast.testing.drills.clients.customers import CustomerLoad
+from holdfast.testing.drills.history import RequestKind
+from holdfast.testing.lab.lab import lab_obstacle
 
 TITLE = "What backups cost"
 METHOD = """\

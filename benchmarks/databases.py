@@ -17,9 +17,9 @@ from typing import Any
 
 from benchmarks import page
 from benchmarks.plan import HEALTHY_S, HOLDFAST, CommandError, cluster, healthy, publish, run, say
-from holdfast.views.symbols import LEADING_ROLES
-from holdfast.workflows.clusters import open_design
-from holdfast.workflows.lab import lab_of
+from holdfast.cli.symbols import LEADING_ROLES
+from holdfast.core.opening import open_design
+from holdfast.testing.lab.steps import lab_of
 
 TITLE = "PostgreSQL and Galera side by side"
 SPEC = """\

@@ -22,7 +22,7 @@ from benchmarks import diagnosis_lab, page
 from benchmarks.diagnosis_cases import CASES
 from benchmarks.diagnosis_lab import ALBUM_SOURCE, Lab, describe_failures
 from benchmarks.plan import HOLDFAST, SHOP, CommandError, cluster, healthy, machines_for, run, say, write_cluster
-from holdfast.lab.lab import lab_obstacle
+from holdfast.testing.lab.lab import lab_obstacle
 
 TITLE = "How often diagnose is right"
 METHOD = """\

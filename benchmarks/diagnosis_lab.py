@@ -13,8 +13,8 @@ from threading import Event, Thread
 from uuid import uuid4
 
 from benchmarks.plan import HOLDFAST, ROOT, CommandError, run
-from holdfast.model.probes import Output
-from holdfast.workflows import clusters
+from holdfast.core import opening
+from holdfast.core.contract.probes import Output
 
 SHOP_DOMAIN, ALBUM_DOMAIN = "shop.test", "album.test"
 ALBUM_SOURCE = ROOT / "tests" / "data" / "hosted"
@@ -57,10 +57,10 @@ class Lab:
 
     def __init__(self, folder: Path) -> None:
         self.folder, self._file = folder, folder / "cluster.yaml"
-        self.design = clusters.open_design(self._file)
-        if not clusters.is_lab(self._file) or clusters.addresses_outside_lab(self._file, self.design.spec):
+        self.design = opening.open_design(self._file)
+        if not opening.is_lab(self._file) or opening.addresses_outside_lab(self._file, self.design.spec):
             raise CommandError(f"{self._file} is not a lab, and this benchmark damages data")
-        self._tls = ssl.create_default_context(cafile=clusters.authority_file(self._file))
+        self._tls = ssl.create_default_context(cafile=opening.authority_file(self._file))
 
     def holdfast(self, *arguments: str) -> None:
         """Run one of Holdfast's commands without its confirmation. Raises CommandError."""
@@ -69,8 +69,8 @@ class Lab:
     def find_leader(self, layer: str) -> str:
         """Return the host that takes the writes of a database layer."""
         members = self.design.members_of(self.design.member_name_for(layer))
-        readings = asyncio.run(clusters.cluster_of(self._file, self.design).observe(members))
-        if hosts := clusters.find_leader_hosts(self.design, layer, readings):
+        readings = asyncio.run(opening.cluster_of(self._file, self.design).observe(members))
+        if hosts := opening.find_leader_hosts(self.design, layer, readings):
             return hosts[0]
         raise CommandError(f"layer {layer} has no leader")
 
@@ -78,8 +78,8 @@ class Lab:
         """Run a command as root on a host."""
 
         async def run_on_host() -> Output:
-            address = clusters.address_of(self._file, self.design.spec, host)
-            async with clusters.closing_wire(await clusters.connect(address)) as wire:
+            address = opening.address_of(self._file, self.design.spec, host)
+            async with opening.closing_wire(await opening.connect(address)) as wire:
                 return await wire.run(argv, stdin.encode())
 
         return asyncio.run(run_on_host())

@@ -22,10 +22,10 @@ from typing import Any
 
 from benchmarks import page
 from benchmarks.plan import CommandError, cluster, say, status_of
-from holdfast.drills.statistics import percentile
-from holdfast.lab.lab import lab_obstacle
-from holdfast.workflows.clusters import open_design
-from holdfast.workflows.lab import lab_of
+from holdfast.core.opening import open_design
+from holdfast.testing.drills.statistics import percentile
+from holdfast.testing.lab.lab import lab_obstacle
+from holdfast.testing.lab.steps import lab_of
 
 MACHINES = 3
 TIMEOUT_S = 20.0

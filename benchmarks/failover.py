@@ -22,7 +22,7 @@ from typing import Any
 from benchmarks import page
 from benchmarks.plan import HOLDFAST, TIMEOUT_S, CommandError, cluster, run, say, status_of
 from benchmarks.steal import TOLERATED, StealMonitor
-from holdfast.lab.lab import lab_obstacle
+from holdfast.testing.lab.lab import lab_obstacle
 
 # Drill → what fails, in words, and the clients whose longest gap is shown.
 DRILLS = {

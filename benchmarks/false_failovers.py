@@ -20,19 +20,19 @@ from pathlib import Path
 from benchmarks import page
 from benchmarks.plan import SPECS, CommandError, cluster, say
 from benchmarks.steal import TOLERATED, StealMonitor
-from holdfast.design.cluster_status import HEALTHY
-from holdfast.drills.environment import Environment
-from holdfast.drills.faults.injector import InjectionError, Injector
-from holdfast.lab import freezer, partitions
-from holdfast.lab.computer import run
-from holdfast.lab.hypervisor import LabHypervisor
-from holdfast.lab.lab import lab_obstacle
-from holdfast.lab.plan import LabError, LabPlan
-from holdfast.model.fault import Targets
-from holdfast.wire.base import WireError
-from holdfast.workflows.clusters import cluster_of, open_design
-from holdfast.workflows.demo import leading_host
-from holdfast.workflows.drill_environment import environment_of
+from holdfast.core.contract.hooks.faults import Targets
+from holdfast.core.opening import cluster_of, open_design
+from holdfast.core.status.status import HEALTHY
+from holdfast.ssh.connection import WireError
+from holdfast.testing.demo.steps import leading_host
+from holdfast.testing.drills.environment import Environment
+from holdfast.testing.drills.environment_of_file import environment_of
+from holdfast.testing.drills.faults.injector import InjectionError, Injector
+from holdfast.testing.lab import freezer, partitions
+from holdfast.testing.lab.computer import run
+from holdfast.testing.lab.hypervisor import LabHypervisor
+from holdfast.testing.lab.lab import lab_obstacle
+from holdfast.testing.lab.plan import LabError, LabPlan
 
 SPEC = SPECS[3]
 # A stop that must not be taken for a death, and how often one machine or another has it.

@@ -25,8 +25,8 @@ from benchmarks.processes import sampling_processes
 from benchmarks.sizes.cluster import DISK_GB, IDLE_APP
 from benchmarks.sizes.dumps import Orders
 from benchmarks.sizes.files import generate_files
-from holdfast.components.dashboard.service.answers import API_HANDLERS
-from holdfast.components.dashboard.service.web import MAX_CONNECTIONS
+from holdfast.engines.metrics.dashboard.service.answers import API_HANDLERS
+from holdfast.engines.metrics.dashboard.service.web import MAX_CONNECTIONS
 
 TITLE = "Resource limits"
 INTRODUCTION = """\

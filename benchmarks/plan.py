@@ -22,10 +22,10 @@ from statistics import median
 from typing import Any
 
 from benchmarks import page, rivals
-from holdfast.design.design import Design
-from holdfast.lab.disk import DEFAULT_SIZE_GB
-from holdfast.lab.lab import lab_obstacle
-from holdfast.workflows.clusters import open_design
+from holdfast.core.design.design import Design
+from holdfast.core.opening import open_design
+from holdfast.testing.lab.disk import DEFAULT_SIZE_GB
+from holdfast.testing.lab.lab import lab_obstacle
 
 ROOT = Path(__file__).resolve().parent.parent
 HOLDFAST = (sys.executable, "-m", "holdfast")

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from holdfast.design.design import Design
-from holdfast.model.parts import File, Package, Unit
-from holdfast.runner.authority import now
-from holdfast.runner.manifest import render_content
-from holdfast.runner.vault import FOLDER, Vault
+from holdfast.core.contract.parts import File, Package, Unit
+from holdfast.core.design.design import Design
+from holdfast.core.manifest import render_content
+from holdfast.state.authority import now
+from holdfast.state.vault import FOLDER, Vault
 
 KEY = f"{FOLDER}/ssh/id_ed25519"
 # Machines of a lab are new each time, so nobody knows their host keys.

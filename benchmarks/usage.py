@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from benchmarks.plan import run
-from holdfast.workflows.clusters import open_design
-from holdfast.workflows.lab import lab_of
+from holdfast.core.opening import open_design
+from holdfast.testing.lab.steps import lab_of
 
 # systemd itself, and programs that timers start: their groups are gone when they end.
 OTHER = "timers and systemd"

@@ -4,9 +4,9 @@ import re
 import textwrap
 from functools import cache
 
-from holdfast.components import registry
-from holdfast.model.alert import Alert
-from holdfast.model.monitoring import MetricsTerms
+from holdfast.core.contract.hooks.alerts import Alert
+from holdfast.core.contract.hooks.monitoring import MetricsTerms
+from holdfast.core.registry import registry
 from scripts.pages import FRESH
 from tests.support import project
 from tests.support.layouts import home
@@ -31,7 +31,7 @@ def alerts() -> dict[str, Alert]:
 
 def written() -> dict[str, str]:
     """Return the sections of every component's alerts.md, with links that work from the reference page."""
-    texts = (path.read_text().replace("../../../../docs/", "../") for path in project.in_components("alerts.md"))
+    texts = (re.sub(r"(\.\./)+docs/", "../", path.read_text()) for path in project.in_components("alerts.md"))
     return dict(each.strip().split("\n\n", 1) for text in texts for each in text.split("\n## ")[1:])
 
 

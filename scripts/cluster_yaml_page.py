@@ -5,14 +5,14 @@ import textwrap
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.components import registry
-from holdfast.design.schema import schema
-from holdfast.model.contract import Component
+from holdfast.config.schema import schema
+from holdfast.core.contract.component import Component
+from holdfast.core.registry import registry
 
 _INTRODUCTION = """\
 # cluster.yaml
 
-<!-- Written by tests/design/test_load_sources.py from the schema: run `make docs` after you change an option. -->
+<!-- Written by tests/config/test_load_sources.py from the schema: run `make docs` after you change an option. -->
 
 One YAML 1.2 file describes a cluster. Unknown keys are errors, the order of keys and of hosts in a layer has no
 meaning, and `no`, `on` and `yes` are strings, not booleans. `holdfast check --explain` shows every setting of a file

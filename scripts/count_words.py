@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 USER_PAGE = re.compile(
-    r"(README|CHANGELOG|SECURITY|docs/.+|examples/[^/]+/[^/]+|src/holdfast/components/[^/]+/README)\.md"
+    r"(README|CHANGELOG|SECURITY|docs/.+|examples/[^/]+/[^/]+|src/holdfast/(engines|features)/.+/README)\.md"
 )
 
 

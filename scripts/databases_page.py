@@ -1,6 +1,6 @@
 """The generated page that sets the guarantees of the database engines side by side."""
 
-from holdfast.model.guarantees import Feature, Guarantees
+from holdfast.core.contract.hooks.guarantees import Feature, Guarantees
 from scripts.pages import FRESH
 from tests.support.databases import ENGINES, guarantees_of
 

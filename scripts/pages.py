@@ -10,22 +10,22 @@ from typing import Any
 
 from typer.core import TyperArgument
 
+from holdfast.cli.aliases import SHORTCUTS
 from holdfast.cli.dispatch import load_command
-from holdfast.cli.verbs import CHANGE, FIRST_STEPS, LOOK, TRY_OUT, VERBS
-from holdfast.components import registry
-from holdfast.design.design import Design, make_design, weaknesses
-from holdfast.design.planning import questions
-from holdfast.design.planning.choices import format_menu
-from holdfast.design.planning.first_file import spec_of
-from holdfast.design.planning.prices import read_prices
-from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.reading import format_answer, interpret_answers, read_answers
-from holdfast.drills.faults.catalogue import faults_of, scenarios
-from holdfast.model.aliases import SHORTCUTS
-from holdfast.model.contract import Component
-from holdfast.model.errors import Exit
-from holdfast.views.description.markdown import render_description
-from holdfast.views.description.subject import Subject
+from holdfast.cli.verbs import CHANGE, FIRST_STEPS, LOOK, TRY_OUT, all_verbs
+from holdfast.common.errors import Exit
+from holdfast.core.contract.component import Component
+from holdfast.core.design.design import Design, make_design, weaknesses
+from holdfast.core.registry import registry
+from holdfast.features.design_document.output import render_description
+from holdfast.features.design_document.subject import Subject
+from holdfast.features.init.planning import questions
+from holdfast.features.init.planning.choices import format_menu
+from holdfast.features.init.planning.first_file import spec_of
+from holdfast.features.init.planning.prices import read_prices
+from holdfast.features.init.planning.propose import assess, propose
+from holdfast.features.init.planning.reading import format_answer, interpret_answers, read_answers
+from holdfast.testing.drills.faults.catalogue import faults_of, scenarios
 from tests.support import project
 
 FRESH = "<!-- Written by tests/repository/test_docs.py: `make docs` after a change. -->"
@@ -92,7 +92,7 @@ Parameter = Any
 @cache
 def verbs() -> dict[str, Command]:
     """Return every command by its words: ``lab power off``."""
-    return {words: load_command(words) for words, verb in VERBS.items() if verb.examples}
+    return {words: load_command(words) for words, verb in all_verbs().items() if verb.examples}
 
 
 def cli_page() -> str:
@@ -122,7 +122,7 @@ def _wrapped(text: str) -> str:
 
 
 def _verbs_in(section: str) -> list[str]:
-    return [words for words in verbs() if VERBS[words].section == section]
+    return [words for words in verbs() if all_verbs()[words].section == section]
 
 
 def _exit_codes() -> list[str]:
@@ -174,7 +174,9 @@ def _description(words: str) -> list[str]:
         return [_wrapped(f"{summary} [Guide](../how-to/{GUIDES[words]}).")]
     # An example shows where the arguments go. Options need none.
     has_arguments = any(isinstance(each, TyperArgument) for each in verbs()[words].params)
-    examples = [each.partition("  #")[0].rstrip() for each in VERBS[words].examples if each != f"holdfast {words}"]
+    examples = [
+        each.partition("  #")[0].rstrip() for each in all_verbs()[words].examples if each != f"holdfast {words}"
+    ]
     return [text, f"    {examples[0]}"] if has_arguments and examples else [text]
 
 

@@ -5,8 +5,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from holdfast.lab.computer import LABS
-from holdfast.lab.lab import Lab, LabError, LabPlan, remove_images
+from holdfast.testing.lab.computer import LABS
+from holdfast.testing.lab.lab import Lab, LabError, LabPlan, remove_images
 
 
 def left_overs() -> Iterator[LabPlan]:

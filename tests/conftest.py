@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from pytest_rerunfailures import StatusDB  # type: ignore[import-untyped]
 
-from holdfast.lab.lab import lab_obstacle
+from holdfast.testing.lab.lab import lab_obstacle
 from tests.support import effort
 from tests.support.cli import Desk, a_shop
 from tests.support.cpu_steal import PATIENCE, UNJUDGED, patience

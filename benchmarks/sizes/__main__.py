@@ -19,7 +19,7 @@ from benchmarks.plan import ROOT, CommandError, say
 from benchmarks.sizes import databases, files, page_cache, report, results, uploads
 from benchmarks.sizes.cluster import Operations
 from benchmarks.sizes.results import Result
-from holdfast.lab.lab import lab_obstacle
+from holdfast.testing.lab.lab import lab_obstacle
 
 PARTS: dict[str, Callable[[float], AbstractContextManager[Operations]]] = {
     "uploads": uploads.operations,

@@ -13,9 +13,9 @@ from benchmarks.backup import took
 from benchmarks.plan import HOLDFAST, CommandError, machines_for, run, status_of
 from benchmarks.sizes.observers import peak_memory, write_gap
 from benchmarks.sizes.results import Result
-from holdfast.lab.processes import machine_directory
-from holdfast.workflows.clusters import open_design
-from holdfast.workflows.lab import lab_of
+from holdfast.core.opening import open_design
+from holdfast.testing.lab.processes import machine_directory
+from holdfast.testing.lab.steps import lab_of
 
 # Each operation fills in its result. They run in the order of the dictionary.
 Operations = Mapping[str, Callable[[Result], None]]

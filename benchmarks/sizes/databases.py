@@ -13,13 +13,13 @@ from benchmarks.plan import CommandError
 from benchmarks.sizes.cluster import IDLE_APP, STEADY_HOST, DataCluster, Operations, cluster_with
 from benchmarks.sizes.dumps import Checksum, Orders
 from benchmarks.sizes.results import Result
-from holdfast.model.programs import CURRENT_VERSION
+from holdfast.core.contract.programs import CURRENT_VERSION
 
 AS_POSTGRES = "runuser -u postgres --"
 MARIADB_BACKUP = "mariadb-backup --backup --user=root --socket=/run/mysqld/mysqld.sock"
 PLAIN_COPY = "/var/tmp/plain-copy"
 # No command takes one, and the timer only once a day.
-INCREMENTAL_BACKUP = """from holdfast.components.pgbackrest.service import backups
+INCREMENTAL_BACKUP = """from holdfast.engines.backup.pgbackrest.service import backups
 for stanza, number in backups.backup_targets().values():
     backups.back_up(stanza, number, 'incr')"""
 

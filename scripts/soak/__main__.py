@@ -6,15 +6,15 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, SeedOption, YesOption
+from holdfast.cli.options import FileOption, SeedOption, YesOption
 from holdfast.cli.ownership import files_owned_by_user
-from holdfast.lab.computer import require_lab
-from holdfast.model.errors import KnownError, UsageError
-from holdfast.runner.vault import make_private_folder
-from holdfast.views.terminal import confirm, on_interrupt, print_error, say, show
-from holdfast.workflows.clusters import CLUSTER_FILE, is_lab_copy, open_design
-from holdfast.workflows.drill_suite import choose_seed
-from holdfast.workflows.lab import lab_of
+from holdfast.cli.terminal import confirm, on_interrupt, print_error, say, show
+from holdfast.common.errors import KnownError, UsageError
+from holdfast.core.opening import CLUSTER_FILE, is_lab_copy, open_design
+from holdfast.state.vault import make_private_folder
+from holdfast.testing.drills.steps import choose_seed
+from holdfast.testing.lab.computer import require_lab
+from holdfast.testing.lab.steps import lab_of
 from scripts.soak.errors import SoakError
 from scripts.soak.operator import Operator
 from scripts.soak.plan import Kind, plan_steps, unsupported_reason

@@ -3,8 +3,8 @@
 from ipaddress import IPv4Network
 from typing import Any
 
-from holdfast.model.errors import UsageError
-from holdfast.model.spec import Spec
+from holdfast.common.errors import UsageError
+from holdfast.config.spec import Spec
 from scripts.soak.till_source import till_options, till_runtime
 
 Document = dict[str, Any]

@@ -1,6 +1,6 @@
 """The errors of a soak test."""
 
-from holdfast.model.errors import Exit, KnownError
+from holdfast.common.errors import Exit, KnownError
 
 
 class SoakError(KnownError):

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from enum import StrEnum
 from itertools import combinations, product
 
-from holdfast.components.app.spec import AppOptions
-from holdfast.model.spec import Layer, Spec
-from holdfast.model.storage import BackupOptions
+from holdfast.config.options.storage import BackupOptions
+from holdfast.config.spec import Layer, Spec
+from holdfast.engines.app.spec import AppOptions
 
 Pair = tuple[str, str]
 # Features by factor. A file may have no feature of a factor, or several, such as two database engines.

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from holdfast.design.design import make_design
-from holdfast.model.parts import File, Unit
+from holdfast.core.contract.parts import File, Unit
+from holdfast.core.design.design import make_design
 from scripts.soak.cluster_file import PREFIX
 from scripts.soak.ledger import Ledger
 from scripts.soak.operator import Operator

@@ -12,8 +12,8 @@ from itertools import count
 from pathlib import Path
 from typing import TypeVar
 
+from holdfast.clients.http import HttpClient
 from holdfast.host.waiting import holds_within, retry_call
-from holdfast.wire.http import HttpClient
 from scripts.soak.cluster_file import domain_of
 from scripts.soak.errors import SoakError, UnsafeError
 from scripts.soak.receipts import (

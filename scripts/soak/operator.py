@@ -13,14 +13,14 @@ from typing import Any
 
 from ruamel.yaml import YAML
 
-from holdfast.design.cluster_status import HEALTHY, UNSAFE
-from holdfast.design.design import make_design
-from holdfast.design.load import load
+from holdfast.common.errors import Exit
+from holdfast.config.load import load
+from holdfast.config.spec import LAB_COPY_HEADING, Spec
+from holdfast.core.design.design import make_design
+from holdfast.core.status.status import HEALTHY, UNSAFE
 from holdfast.host.waiting import polls
-from holdfast.lab.lab import Lab
-from holdfast.model.errors import Exit
-from holdfast.model.spec import LAB_COPY_HEADING, Spec
-from holdfast.runner.state import KEY_VARIABLE
+from holdfast.state.copies import KEY_VARIABLE
+from holdfast.testing.lab.lab import Lab
 from scripts.soak.cluster_file import Document
 from scripts.soak.errors import SoakError, UnsafeError
 

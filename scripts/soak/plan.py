@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from itertools import pairwise
 
-from holdfast.model.errors import UsageError
-from holdfast.model.spec import Spec
+from holdfast.common.errors import UsageError
+from holdfast.config.spec import Spec
 from scripts.soak.features import Runtime
 from scripts.soak.till_source import till_runtime
 

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 
-from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import HttpClient
+from holdfast.clients.http import HttpClient
+from holdfast.ssh.connection import NotSentError, UnansweredError
 
 ANSWER_TIMEOUT_S = 5.0
 # Within one page, some pages, and more than Gluster sends at once.

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Sequence
 
-from holdfast.runner.vault import FOLDER
+from holdfast.state.vault import FOLDER
 from scripts.soak import cluster_file
 from scripts.soak.errors import SoakError
 from scripts.soak.growth import Usage, find_leaks, measure_usage

@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from holdfast.model.errors import Exit
+from holdfast.common.errors import Exit
 from scripts.soak import cluster_file
 from scripts.soak.errors import SoakError
 from scripts.soak.ledger import Ledger

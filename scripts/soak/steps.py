@@ -11,16 +11,16 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import holdfast
+from holdfast.common.errors import Exit
+from holdfast.config.spec import Spec
+from holdfast.core.contract.hooks.site_state import COMPLETE_UNTIL_PREFIX
 from holdfast.host import files
 from holdfast.host.waiting import holds_within, polls
-from holdfast.lab import disk
-from holdfast.lab.lab import Lab
-from holdfast.lab.processes import machine_directory
-from holdfast.model.errors import Exit
-from holdfast.model.site_state import COMPLETE_UNTIL_PREFIX
-from holdfast.model.spec import Spec
-from holdfast.runner.state import KEY_VARIABLE
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
+from holdfast.state.copies import KEY_VARIABLE
+from holdfast.state.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
+from holdfast.testing.lab import disk
+from holdfast.testing.lab.lab import Lab
+from holdfast.testing.lab.processes import machine_directory
 from scripts.soak import cluster_file
 from scripts.soak.errors import SoakError
 from scripts.soak.operator import Operator

@@ -4,10 +4,10 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+from holdfast.common.debian import STABLE
+from holdfast.config.spec import Spec
 from holdfast.host import files
-from holdfast.lab.computer import run
-from holdfast.model.debian import STABLE
-from holdfast.model.spec import Spec
+from holdfast.testing.lab.computer import run
 from scripts.soak.features import Runtime, runtime_of
 
 _CODE_FOLDER = Path(__file__).with_name("till")

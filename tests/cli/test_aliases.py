@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
+from holdfast.cli.aliases import FORMER_COMMANDS, SHORTCUTS, respell_command
 from holdfast.cli.dispatch import VerbGroup, load_command
-from holdfast.cli.verbs import VERBS
-from holdfast.model.aliases import FORMER_COMMANDS, SHORTCUTS, respell_command
-from holdfast.model.errors import Exit
+from holdfast.cli.verbs import all_verbs
+from holdfast.common.errors import Exit
 
 
 def parse(line: str) -> tuple[str | None, dict[str, Any]]:
@@ -24,8 +24,8 @@ def test_there_are_at_most_24_top_level_commands() -> None:
 
 
 def test_no_alias_hides_a_command() -> None:
-    assert not (SHORTCUTS | FORMER_COMMANDS).keys() & VERBS.keys()
-    assert set((SHORTCUTS | FORMER_COMMANDS).values()) <= VERBS.keys()
+    assert not (SHORTCUTS | FORMER_COMMANDS).keys() & all_verbs().keys()
+    assert set((SHORTCUTS | FORMER_COMMANDS).values()) <= all_verbs().keys()
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_a_spelling_of_1_0_is_refused_and_changes_nothing(desk, line, message):
 
 
 def test_short_options_have_one_meaning() -> None:
-    params = (param for verb in VERBS for param in load_command(verb).params)
+    params = (param for verb in all_verbs() for param in load_command(verb).params)
     meanings = {(name, param.opts[0]) for param in params for name in param.opts if len(name) == 2 and name[0] == "-"}
     assert len(meanings) == len(dict(meanings))
 

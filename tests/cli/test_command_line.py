@@ -16,12 +16,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.common import print_json
-from holdfast.cli.dispatch import PACKAGE, load_command
-from holdfast.cli.verbs import VERBS
-from holdfast.model.errors import Exit
-from holdfast.wire.local import LocalWire
-from holdfast.workflows.remote_command import stream_command
+from holdfast.cli.dispatch import load_command
+from holdfast.cli.options import print_json
+from holdfast.cli.verbs import all_verbs
+from holdfast.common.errors import Exit
+from holdfast.features.run.steps import stream_command
+from holdfast.ssh.local import LocalWire
 from tests.support import project
 from tests.support.cli import Desk
 
@@ -95,7 +95,7 @@ def test_errors_are_data_where_data_was_asked_for(desk: Desk) -> None:
 
 def test_every_verb_with_data_has_its_errors_as_data(desk: Desk) -> None:
     tried = 0
-    for words, verb in VERBS.items():
+    for words, verb in all_verbs().items():
         known = load_command(words).params if verb.examples else []
         if any("--output" in each.opts for each in known) and any("--file" in each.opts for each in known):
             needed = ["x"] * sum(each.param_type_name == "argument" and each.required for each in known)
@@ -210,7 +210,7 @@ def test_ctrl_c_while_a_verb_is_loaded_is_one_sentence(desk: Desk) -> None:
 
 
 def test_a_server_cannot_control_the_terminal(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
+    monkeypatch.setattr("holdfast.features.run.steps.secrets.token_hex", lambda _: "mark")
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     desk.machines["a"].says = "GET /\x1b]52;c;aWQ=\x07\nmark0\n"
     _, stdout, _ = desk.holdfast("host", "exec", "a", "--", "tail", "access.log")
@@ -219,7 +219,7 @@ def test_a_server_cannot_control_the_terminal(desk: Desk, monkeypatch: pytest.Mo
 
 
 def test_a_command_runs_wherever_a_role_is(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
+    monkeypatch.setattr("holdfast.features.run.steps.secrets.token_hex", lambda _: "mark")
     for name, (code, text) in {"a": (0, "one\n\ntwo\n"), "b": (4, "no end"), "c": (0, "")}.items():
         desk.machines[name].says = f"{text}\nmark{code}\n"
     code, printed, _ = desk.holdfast("host", "exec", "all", "--", "df", "-h")
@@ -308,7 +308,7 @@ def asked(url: str) -> str:
 
 
 def test_every_verb_is_loaded_by_its_name_and_has_examples() -> None:
-    for words, verb in VERBS.items():
+    for words, verb in all_verbs().items():
         assert load_command(words).help, words
         assert all("holdfast" in each for each in verb.examples), words
 
@@ -322,12 +322,18 @@ def test_the_help_shows_flags_without_a_value(desk: Desk, verb: str) -> None:
 
 def test_the_list_of_verbs_loads_none_of_them() -> None:
     """Imports take longer than all else that such a command does."""
-    loaded = (
-        "import sys, holdfast.cli.show_version; print([each for each in sys.modules if each.startswith('holdfast')])"
-    )
+    imports = "import sys, holdfast.features.version.command, holdfast.cli.verbs"
+    loaded = f"{imports}; holdfast.cli.verbs.all_verbs(); print([*sys.modules])"
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("common", "dispatch", "encoding", "ownership", "show_version", "verbs")}
-    light |= {PACKAGE, "holdfast.views", "holdfast.views.terminal"}
-    assert {each for each in modules if project.layer(each) not in ("", "model")} == light
-    assert not modules & {"holdfast.model.spec", "holdfast.model.component"}
+    files = {
+        name
+        for name in modules & project.modules().keys()
+        if project.modules()[name].stem not in ("__init__", "help")
+    }
+    light = ("aliases", "dispatch", "encoding", "options", "ownership", "terminal", "verbs")
+    assert {name for name in files if project.layer(name) != "common"} == {
+        "holdfast.features.version.command",
+        *(f"holdfast.cli.{name}" for name in light),
+    }
+    assert not modules & {"holdfast.config.spec", "holdfast.core.contract.context"}

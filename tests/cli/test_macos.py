@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.design.load import load
-from holdfast.model.errors import Exit
+from holdfast.common.errors import Exit
+from holdfast.config.load import load
 from tests.support import project
 from tests.support.cli import a_shop
 
@@ -50,9 +50,9 @@ def test_commands_work_and_the_lab_names_an_alternative(tmp_path: Path) -> None:
     code = """
 from holdfast.cli import main
 from holdfast.cli.dispatch import load_command
-from holdfast.cli.verbs import VERBS
+from holdfast.cli.verbs import all_verbs
 
-for verb in VERBS:
+for verb in all_verbs():
     load_command(verb)
 exit_codes = []
 for command in sys.argv[1:]:
@@ -72,7 +72,8 @@ print(exit_codes)
 
 
 def test_a_drill_runs_at_ordinary_priority(tmp_path: Path) -> None:
-    code = "from holdfast.drills.priority import raised_priority\nwith raised_priority() as result: print(result)"
+    code = "from holdfast.testing.drills.priority import raised_priority\n"
+    code += "with raised_priority() as result: print(result)"
     result = run_without_linux(tmp_path, code)
     assert result.stdout == "False\n", result.stderr
 

@@ -2,7 +2,7 @@
 
 import io
 
-from holdfast.views.progress import Progress
+from holdfast.cli.progress import Progress
 
 
 class Terminal(io.StringIO):

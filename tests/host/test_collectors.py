@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.probes import host_state, http_request
+from holdfast.core.contract.probes import host_state, http_request
 from tests.support.probing import collect, http_response, make_certificate, serve
 
 

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components import registry
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import Effect, File
+from holdfast.core.contract.templates import MANAGED_HEADER
+from holdfast.core.manifest import serialize_for_act, serialize_for_look
+from holdfast.core.plan.plan import HostState, member_changes
+from holdfast.core.registry import registry
+from holdfast.core.service import act, look
 from holdfast.host.comments import settings_digest, strip_comment_lines
 from holdfast.host.ledger import read_ledger, write_ledger
-from holdfast.model.member import Member
-from holdfast.model.parts import Effect, File
-from holdfast.model.rotation import Phase
-from holdfast.model.templates import MANAGED_HEADER
-from holdfast.runner.manifest import serialize_for_act, serialize_for_look
-from holdfast.runner.onhost import act, look
-from holdfast.runner.plan import HostState, member_changes
+from holdfast.state.rotation import Phase
 from tests.support.layouts import home
 
 LUA_HEADER = MANAGED_HEADER.replace("#", "--")

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.base.readings import read_host
-from holdfast.components.galera.readings import read_member
-from holdfast.components.postgres.readings import read_postgres
+from holdfast.core.contract.hooks.limits import list_limits
+from holdfast.core.contract.warnings import Code
+from holdfast.engines.database.mariadb.readings import read_member
+from holdfast.engines.database.postgres.readings import read_postgres
+from holdfast.engines.system.base.readings import read_host
 from holdfast.host.limits import DAY_S, estimate_days_left, parse_key_shares, track_shares
-from holdfast.model.limits import list_limits
-from holdfast.model.warnings import Code
 
 IDS = {"share of ids of app.orders.id": "0.81", "days left for ids of app.orders.id": "12"}
 

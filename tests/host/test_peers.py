@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.core.contract.hooks.site_state import Term
 from holdfast.host import peers, records
 from holdfast.host.errors import HostError
-from holdfast.model.site_state import Term
 from tests.support.tls import certified, one_call
 
 TERM = Term(2, "south")

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from holdfast.core.contract.probes import Call
 from holdfast.host import commands
 from holdfast.host.probe_runner import TIMED_OUT, run_probes
-from holdfast.model.probes import Call
 from tests.support.probing import probe_entry, shell_entry
 
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.core.contract.member import Member
+from holdfast.features.app_export.streams import pack_command
+from holdfast.features.app_import.uploads import UploadFolder
 from holdfast.host import sqlite_copies
-from holdfast.model.member import Member
-from holdfast.moving.export import pack_command
-from holdfast.moving.uploads import UploadFolder
 from tests.support import sqlite_ledger
 
 pytestmark = pytest.mark.slow

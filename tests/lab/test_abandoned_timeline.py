@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from holdfast.components.pgbackrest.build import REPOSITORY, UPKEEP_UNIT
-from holdfast.components.postgres.service.lineage import ACCEPT_OLDER_MARKER
+from holdfast.engines.backup.pgbackrest.build import REPOSITORY, UPKEEP_UNIT
+from holdfast.engines.database.postgres.service.lineage import ACCEPT_OLDER_MARKER
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import POSTGRES, Database, machines_for, only
 from tests.support.lab.site_backups import FOLLOWS_S, restore

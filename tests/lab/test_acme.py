@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab.computer import run, run_unchecked
+from holdfast.testing.lab.computer import run, run_unchecked
 from tests.support.lab.acme import HERE, SPEC, VIP, Authority, authority, name_server
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import NAME, machines, seconds_until

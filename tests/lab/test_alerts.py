@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.lab.plan import gateway
+from holdfast.testing.lab.plan import gateway
 from tests.support import project
 from tests.support.alerts import TEXT, design, settings
 from tests.support.lab.alert_receivers import Messages, mail_server, self_signed, web_server

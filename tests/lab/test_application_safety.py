@@ -8,9 +8,9 @@ from secrets import token_hex
 
 import pytest
 
-from holdfast.components.app.spec import port_of
-from holdfast.design.load import load
-from holdfast.moving.uploads import measure_archive
+from holdfast.config.load import load
+from holdfast.engines.app.spec import port_of
+from holdfast.features.app_import.uploads import measure_archive
 from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.hosting import as_user

@@ -12,10 +12,10 @@ from urllib.parse import urlencode
 
 import pytest
 
-from holdfast.drills.statistics import is_steady, longest_gap
-from holdfast.runner.vault import Vault
-from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import HttpClient
+from holdfast.clients.http import HttpClient
+from holdfast.ssh.connection import NotSentError, UnansweredError
+from holdfast.state.vault import Vault
+from holdfast.testing.drills.statistics import is_steady, longest_gap
 from tests.support.lab.cluster import IGNORED, LabCluster
 from tests.support.lab.customers import CALM_GAP_S
 from tests.support.lab.measurements import Measured

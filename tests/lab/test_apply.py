@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.parts import Unit
-from holdfast.model.templates import program_source
+from holdfast.core.contract.parts import Unit
+from holdfast.core.contract.templates import program_source
 from tests.support.lab import real_patroni
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
@@ -75,7 +75,7 @@ def test_each_patch_works_on_the_real_patroni_and_is_still_needed(cluster: LabCl
         script = Path(real_patroni.__file__).read_text()
         return json.loads(cluster.inside(cluster.hosts[0], "python3", "-c", script, stdin=patches))
 
-    patches = program_source("holdfast.components.postgres", "sitecustomize")
+    patches = program_source("holdfast.engines.database.postgres", "sitecustomize")
     assert observe(patches) == dict.fromkeys(real_patroni.CHECKS, True)
     assert observe("") == dict.fromkeys(real_patroni.CHECKS, False)
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.audit.lists import EXPLOITED_FILE
-from holdfast.model.debian import STABLE
+from holdfast.common.debian import STABLE
+from holdfast.features.audit.lists import EXPLOITED_FILE
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

@@ -47,7 +47,8 @@ until (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; do sleep 0.2; done
 # Builds what has no release yet, as an apply does before it changes anything.
 BUILD = """
 import pathlib
-from holdfast.workflows import changes, clusters
+from holdfast.core import opening as clusters
+from holdfast.core.apply import steps as changes
 changes.build_missing_artifacts(clusters.open_cluster(pathlib.Path("cluster.yaml")))
 """
 

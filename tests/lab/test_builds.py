@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab.plan import gateway
+from holdfast.testing.lab.plan import gateway
 from tests.support.lab.cluster import IGNORED, LabCluster
 from tests.support.lab.images import PASSWORD, USER, import_base, lend, push, registry, save
 from tests.support.lab.intruder import refuse_to_each_other

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.lab import slow_disk
+from holdfast.testing.lab import slow_disk
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.member import Member
-from holdfast.runner.context import RunContext
-from holdfast.runner.errors import GateError
-from holdfast.runner.gate import wait_for
-from holdfast.workflows.clusters import open_cluster
+from holdfast.core.apply.gate import wait_for
+from holdfast.core.context import RunContext
+from holdfast.core.contract.member import Member
+from holdfast.core.errors import GateError
+from holdfast.core.opening import open_cluster
 from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

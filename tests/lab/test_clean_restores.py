@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.galera.service.corruption import PAGE_BYTES
-from holdfast.model.errors import Exit
+from holdfast.common.errors import Exit
+from holdfast.engines.database.mariadb.service.corruption import PAGE_BYTES
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Till
 from tests.support.lab.cluster import LabCluster, own_cluster
 

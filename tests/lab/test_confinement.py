@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.app.spec import port_of
-from holdfast.lab.plan import gateway
+from holdfast.engines.app.spec import port_of
+from holdfast.testing.lab.plan import gateway
 from tests.support.lab.cluster import IGNORED, LabCluster, own_cluster
 from tests.support.lab.images import PASSWORD, USER, import_base, lend, push, registry
 from tests.support.lab.installed import from_commit, run
@@ -66,7 +66,8 @@ RUN = ("/usr/local/lib/holdfast/app-run", "/opt/holdfast/app/current")
 # Builds what has no release yet, as an apply does before it changes anything.
 BUILD = """
 import pathlib
-from holdfast.workflows import changes, clusters
+from holdfast.core import opening as clusters
+from holdfast.core.apply import steps as changes
 changes.build_missing_artifacts(clusters.open_cluster(pathlib.Path("cluster.yaml")))
 """
 MAX_BUILD_TIME_RATIO = 1.25

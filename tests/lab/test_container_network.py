@@ -14,8 +14,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.components.app.spec import port_of
-from holdfast.components.haproxy.services import route_port_of
+from holdfast.engines.app.spec import port_of
+from holdfast.engines.edge.haproxy.services import route_port_of
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.hosting import as_user

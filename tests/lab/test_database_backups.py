@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
+from holdfast.core.contract.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.host.restore_tests import NO_BACKUP_YET
-from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from tests.support.lab.cluster import LabCluster, spec_of
 from tests.support.lab.disk_space import disks_filled
 from tests.support.lab.edges import seconds_until

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.galera.names import STANDARD
+from holdfast.engines.database.mariadb.names import STANDARD
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.drills import played

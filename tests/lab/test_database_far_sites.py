@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.valkey.names import names_of
-from holdfast.lab.router import ROUND_TRIP_VARIABLE
-from holdfast.lab.topology import OUTSIDE_ADDRESS
-from holdfast.model.programs import CURRENT_VERSION
-from holdfast.wire.http import HttpClient
+from holdfast.clients.http import HttpClient
+from holdfast.core.contract.programs import CURRENT_VERSION
+from holdfast.engines.cache.valkey.names import names_of
+from holdfast.testing.lab.router import ROUND_TRIP_VARIABLE
+from holdfast.testing.lab.topology import OUTSIDE_ADDRESS
 from scripts.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from tests.support.lab.checkout import requests
 from tests.support.lab.cluster import LabCluster
@@ -33,7 +33,7 @@ SETUPS = {POSTGRES: "python3-psycopg", GALERA: "python3-pymysql"}
 ROUND_TRIP_S, DOMAIN = 0.15, "till.example.org"
 ASK_CACHE = """
 import sys
-from holdfast.components.valkey.service.cache import read_cache
+from holdfast.engines.cache.valkey.service.cache import read_cache
 cache = read_cache(sys.argv[1])
 print(cache.ask(cache.find_primary()[0].primary, cache.settings.port, "operator", *sys.argv[2:], timeout_s=10))
 """

@@ -10,9 +10,9 @@ from threading import Event
 
 import pytest
 
-from holdfast.lab.plan import gateway
-from holdfast.lab.processes import machine_directory
-from holdfast.runner.vault import Vault
+from holdfast.state.vault import Vault
+from holdfast.testing.lab.plan import gateway
+from holdfast.testing.lab.processes import machine_directory
 from tests.support.lab.cluster import LabCluster, spec_of
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from tests.support.lab.measurements import Measured

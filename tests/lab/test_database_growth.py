@@ -10,7 +10,7 @@ from uuid import uuid4
 
 import pytest
 
-from holdfast.components.gluster.build import BRICKS, PROGRAM, SCRUB_UNIT
+from holdfast.engines.files.gluster.build import BRICKS, PROGRAM, SCRUB_UNIT
 from tests.support.lab.cluster import LabCluster, spec_of
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from tests.support.lab.host_changes import APPLY_S, apply, customers_of, name_hosts, start_machines

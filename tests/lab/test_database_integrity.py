@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import pytest
 
+from holdfast.core.contract.warnings import Code
 from holdfast.host.waiting import holds_within, wait_until
-from holdfast.model.warnings import Code
 from tests.support.lab import galera_damage, postgres_damage
 from tests.support.lab.engines import (
     GALERA,

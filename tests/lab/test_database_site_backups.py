@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from holdfast.lab.plan import gateway
+from holdfast.testing.lab.plan import gateway
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from tests.support.lab.site_backups import FOLLOWS_S, restore

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.restic.build import PROGRAM as RESTIC_FILES
-from holdfast.lab.plan import gateway
-from holdfast.model.site_state import IN_CHARGE, TERM_FILE
+from holdfast.core.contract.hooks.site_state import IN_CHARGE, TERM_FILE
+from holdfast.engines.backup.restic.build import PROGRAM as RESTIC_FILES
+from holdfast.testing.lab.plan import gateway
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import Database, Engine, machines_for, only

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from holdfast.model.site_state import IN_CHARGE
+from holdfast.core.contract.hooks.site_state import IN_CHARGE
 from tests.support.lab.certificates import renew_all
 from tests.support.lab.cluster import HEALTHY_WITHIN_S, LabCluster
 from tests.support.lab.edges import seconds_until

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab.lab import lab_obstacle
+from holdfast.testing.lab.lab import lab_obstacle
 from tests.support.lab.cluster import CLI, Done, LabCluster
 from tests.support.lab.drills import SAFE, judged, played
 from tests.support.lab.measurements import Measured

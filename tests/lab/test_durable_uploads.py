@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.gluster.build import SCRUB_UNIT
-from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
+from holdfast.engines.files.gluster.build import SCRUB_UNIT
+from holdfast.engines.files.gluster.service.comparison import HEAL_TIMEOUT_S
 from tests.support.lab.cluster import LabCluster, describe, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.clients.http import HttpClient
 from holdfast.host.waiting import holds_within
-from holdfast.lab.plan import gateway
-from holdfast.lab.processes import machine_directory
-from holdfast.runner.vault import Vault
-from holdfast.wire.http import HttpClient
+from holdfast.state.vault import Vault
+from holdfast.testing.lab.plan import gateway
+from holdfast.testing.lab.processes import machine_directory
 from scripts.soak.receipts import post_json
 from tests.support.lab.checkout import LAYERS, POSTGRES, TILLS, open_tills, sql
 from tests.support.lab.cluster import IGNORED, LabCluster, lab_cluster

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from benchmarks.edge import measure
 
-from holdfast.components.haproxy import web
+from holdfast.engines.edge.haproxy import web
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

@@ -10,7 +10,7 @@ from http.client import HTTPResponse
 
 import pytest
 
-from holdfast.components.nginx.build import LOCAL_NAME
+from holdfast.engines.edge.nginx.build import LOCAL_NAME
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import APP, NAME, machines, seconds_until, visit
 

@@ -17,11 +17,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.haproxy import modes
-from holdfast.design.design import make_design
-from holdfast.design.render import render_design
-from holdfast.model.live_import import LiveImport, hooks_folder, opened_file
-from holdfast.model.modes import MAX_PAGE_BYTES
+from holdfast.core.contract.hooks.live_import import LiveImport, hooks_folder, opened_file
+from holdfast.core.contract.hooks.modes import MAX_PAGE_BYTES
+from holdfast.core.design.design import make_design
+from holdfast.core.design.render import render_design
+from holdfast.engines.edge.haproxy import modes
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import NAME, machines, seconds_until
 from tests.support.project import ROOT

@@ -8,10 +8,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.failures import Cost, Failure, cost_of, double_failures, single_failures
-from holdfast.design.load import load
-from holdfast.model.parts import Unit
+from holdfast.config.load import load
+from holdfast.core.contract.parts import Unit
+from holdfast.core.design.design import Design, make_design
+from holdfast.features.check.failures import Cost, Failure, cost_of, double_failures, single_failures
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 from tests.support.project import ROOT

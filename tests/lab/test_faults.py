@@ -17,15 +17,15 @@ from typing import TypeVar
 import asyncssh
 import pytest
 
-from holdfast.drills.faults.injector import Injector
-from holdfast.lab import slow_disk, slow_link
-from holdfast.lab.computer import CGROUPS
-from holdfast.lab.lab import Lab
-from holdfast.lab.plan import link_name
-from holdfast.model.fault import HYPERVISOR
-from holdfast.runner.onhost.fault import FAULTS_DIR
-from holdfast.runner.onhost.switch import FIRED_FILE
-from holdfast.wire.base import WireError
+from holdfast.core.contract.hooks.faults import HYPERVISOR
+from holdfast.ssh.connection import WireError
+from holdfast.testing.drills.faults.injector import Injector
+from holdfast.testing.drills.service.fault import FAULTS_DIR
+from holdfast.testing.drills.service.switch import FIRED_FILE
+from holdfast.testing.lab import slow_disk, slow_link
+from holdfast.testing.lab.computer import CGROUPS
+from holdfast.testing.lab.lab import Lab
+from holdfast.testing.lab.plan import link_name
 from tests.support.lab.bare_machines import (
     FLOATING,
     NETWORK,

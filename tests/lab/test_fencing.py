@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.common.verdict import Verdict
 from holdfast.host.waiting import wait_until
-from holdfast.model.verdict import Verdict
 from tests.support.lab.cluster import LabCluster, lab_cluster
 from tests.support.lab.host_changes import apply
 from tests.support.lab.measurements import Measured

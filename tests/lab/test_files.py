@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.components.restic.build import PROGRAM
+from holdfast.engines.backup.restic.build import PROGRAM
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

@@ -5,10 +5,10 @@ from functools import partial
 
 import pytest
 
+from holdfast.common.errors import Exit
+from holdfast.core.contract.programs import CURRENT_VERSION, LIBRARY
+from holdfast.core.contract.warnings import Code
 from holdfast.host.waiting import wait_until
-from holdfast.model.errors import Exit
-from holdfast.model.programs import CURRENT_VERSION, LIBRARY
-from holdfast.model.warnings import Code
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.engines import GALERA, POSTGRES, Database, machines_for
 
@@ -28,7 +28,7 @@ TOOL, UPLOADS = f"{LIBRARY}/pgbackrest-tool", "/var/lib/app/uploads"
 EXPIRE = f"""
 import math, sys
 sys.path.insert(0, "{CURRENT_VERSION}")
-from holdfast.components.pgbackrest.service import backups
+from holdfast.engines.backup.pgbackrest.service import backups
 backups.retention_start = lambda *_: math.inf
 backups.expire("postgres", 1)
 infos = backups.query_info(backups.REPOSITORY_CONFIG, "postgres", 1)

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from holdfast.components.pgbackrest.build import REPOSITORY
-from holdfast.components.restic.build import PROGRAM
+from holdfast.engines.backup.pgbackrest.build import REPOSITORY
+from holdfast.engines.backup.restic.build import PROGRAM
 from holdfast.host.waiting import wait_until
 from scripts.soak.receipts import Rewind, describe_order_errors
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.app.php import SOCKET_DIR
-from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
+from holdfast.core.contract.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
+from holdfast.engines.app.php import SOCKET_DIR
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.disk_space import disks_filled
 from tests.support.lab.edges import seconds_until

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.drills.history import RequestKind, requests_of_kind
+from holdfast.testing.drills.history import RequestKind, requests_of_kind
 from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
 from tests.support.lab.customers import Customers
 from tests.support.lab.host_changes import (

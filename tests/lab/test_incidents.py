@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.pgbackrest.build import PROGRAM
-from holdfast.components.prometheus.alert_commands import CURL_WITH_CERTIFICATE
+from holdfast.engines.backup.pgbackrest.build import PROGRAM
+from holdfast.engines.metrics.prometheus.alert_commands import CURL_WITH_CERTIFICATE
 from holdfast.host.waiting import wait_until
-from holdfast.lab.plan import gateway
+from holdfast.testing.lab.plan import gateway
 from tests.support.lab.alert_receivers import Messages, web_server
 from tests.support.lab.checkout import POSTGRES
 from tests.support.lab.cluster import LabCluster, own_cluster

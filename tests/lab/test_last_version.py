@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from holdfast import __version__
-from holdfast.components.keepalived.build import WATCH_UNIT
+from holdfast.core.contract.parts import Unit
+from holdfast.core.contract.programs import CURRENT_VERSION, NODE
+from holdfast.engines.edge.keepalived.build import WATCH_UNIT
 from holdfast.host.waiting import holds_within
-from holdfast.model.parts import Unit
-from holdfast.model.programs import CURRENT_VERSION, NODE
 from tests.support.lab.checkout import LAYERS, POSTGRES, clients, losses, open_tills, stock
 from tests.support.lab.cluster import IGNORED, LabCluster, spec_of
 from tests.support.lab.customers import PATIENT_S, Customers

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from benchmarks.sizes.dumps import Orders
 
-from holdfast.moving.folders import find_upload_folders
+from holdfast.features.app_import.folders import find_upload_folders
 from tests.support.lab import agency, live_sites
 from tests.support.lab.cluster import own_cluster
 from tests.support.lab.live_moves import (

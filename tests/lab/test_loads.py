@@ -7,22 +7,22 @@ from dataclasses import dataclass
 
 import pytest
 
-from holdfast.drills.check.bank import check_bank
-from holdfast.drills.check.cache import check_cache
-from holdfast.drills.check.ledger import check_ledger
-from holdfast.drills.check.register import check_register
-from holdfast.drills.check.values import LedgerHistory
-from holdfast.drills.clients.endpoints import Application, applications
-from holdfast.drills.clients.loads import Loads
-from holdfast.drills.clients.sessions import SessionLoad
-from holdfast.drills.clients.sql import run_on_leader
-from holdfast.drills.history import RequestKind
-from holdfast.drills.record import CheckResult
-from holdfast.model.verdict import Verdict
-from holdfast.runner import authority
-from holdfast.wire.base import UnansweredError
-from holdfast.wire.sql import SqlSession
-from holdfast.workflows.clusters import cluster_of
+from holdfast.clients.sql import SqlSession
+from holdfast.common.verdict import Verdict
+from holdfast.core.opening import cluster_of
+from holdfast.ssh.connection import UnansweredError
+from holdfast.state import authority
+from holdfast.testing.drills.check.bank import check_bank
+from holdfast.testing.drills.check.cache import check_cache
+from holdfast.testing.drills.check.register import check_register
+from holdfast.testing.drills.check.values import LedgerHistory
+from holdfast.testing.drills.check.writes import check_ledger
+from holdfast.testing.drills.clients.endpoints import Application, applications
+from holdfast.testing.drills.clients.loads import Loads
+from holdfast.testing.drills.clients.sessions import SessionLoad
+from holdfast.testing.drills.clients.sql import run_on_leader
+from holdfast.testing.drills.history import RequestKind
+from holdfast.testing.drills.record import CheckResult
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.etcd.broker import PORT, UNIT
-from holdfast.design.design import make_design
-from holdfast.design.load import load
+from holdfast.common.grouping import group_by_key
+from holdfast.config.load import load
+from holdfast.core.design.design import make_design
+from holdfast.engines.database.etcd.broker import PORT, UNIT
 from holdfast.host.dcs import decode_base64, encode_base64
-from holdfast.model.grouping import group_by_key
 from tests.support.lab.cluster import CLI, LabCluster, own_cluster
 from tests.support.lab.installed import run
 from tests.support.lab.measurements import Measured

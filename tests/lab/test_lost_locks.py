@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.design.design import make_design
-from holdfast.design.load import load
+from holdfast.config.load import load
+from holdfast.core.design.design import make_design
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.host_changes import apply

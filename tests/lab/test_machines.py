@@ -14,12 +14,12 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from holdfast.lab import disk, machine, network, processes
-from holdfast.lab.computer import PRIVATE_MOUNTS, is_systemd_host
-from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
-from holdfast.lab.machine import HOST_KEY
-from holdfast.lab.plan import bridge_name, link_name, table_name
-from holdfast.lab.processes import machine_directory
+from holdfast.testing.lab import disk, machine, network, processes
+from holdfast.testing.lab.computer import PRIVATE_MOUNTS, is_systemd_host
+from holdfast.testing.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
+from holdfast.testing.lab.machine import HOST_KEY
+from holdfast.testing.lab.plan import bridge_name, link_name, table_name
+from holdfast.testing.lab.processes import machine_directory
 from tests.support.lab.bare_machines import plan_of_two
 from tests.support.lab.measurements import Measured
 from tests.support.lab.traces import traces
@@ -33,9 +33,9 @@ PUBLIC_KEY = KEY.export_public_key().decode()
 # Does `up`, and dies by SIGKILL right after its Nth host command.
 CRASHING_UP = """
 import os, signal, subprocess, sys
-from holdfast.lab.lab import Lab
+from holdfast.testing.lab.lab import Lab
 from holdfast.host import records
-from holdfast.lab.plan import LabPlan
+from holdfast.testing.lab.plan import LabPlan
 real, left = subprocess.run, int(sys.argv[2])
 def run(*arguments, **options):
     global left

@@ -10,7 +10,7 @@ import pytest
 from benchmarks.sizes.dumps import Orders
 from benchmarks.sizes.files import generate_files
 
-from holdfast.components.dehydrated.build import PROGRAM as ACME_PROGRAM
+from holdfast.engines.edge.dehydrated.build import PROGRAM as ACME_PROGRAM
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.engines import POSTGRES
 from tests.support.lab.live_moves import (

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.gluster.build import BRICK_PROGRAM, SCRUB_UNIT
-from holdfast.components.gluster.service.scrubbing import TORN_SINCE_FILE
-from holdfast.components.restic.build import MAINTENANCE_UNIT, PROGRAM, TIMER
+from holdfast.engines.backup.restic.build import MAINTENANCE_UNIT, PROGRAM, TIMER
+from holdfast.engines.files.gluster.build import BRICK_PROGRAM, SCRUB_UNIT
+from holdfast.engines.files.gluster.service.scrubbing import TORN_SINCE_FILE
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured

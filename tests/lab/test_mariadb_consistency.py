@@ -13,8 +13,8 @@ from functools import partial
 
 import pytest
 
-from holdfast.components.galera.names import STANDARD
-from holdfast.components.galera.service.facts import LAST_VIEW
+from holdfast.engines.database.mariadb.names import STANDARD
+from holdfast.engines.database.mariadb.service.facts import LAST_VIEW
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import GALERA, Database, machines_for, only

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.galera.service import following, import_state
-from holdfast.components.galera.service.binlog import read_transactions
-from holdfast.components.galera.service.session import SqlError
+from holdfast.engines.database.mariadb.service import following, import_state
+from holdfast.engines.database.mariadb.service.binlog import read_transactions
+from holdfast.engines.database.mariadb.service.session import SqlError
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
 from tests.support.lab.engines import only

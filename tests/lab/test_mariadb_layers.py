@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.galera.names import GaleraPorts, names_of, ports_of
-from holdfast.components.galera.service.layer_names import GaleraNames
-from holdfast.components.haproxy.build import ports_of as router_ports_of
-from holdfast.components.restic.build import database_endpoint
-from holdfast.model.backup import STATE_FOLDER
-from holdfast.moving.export import DUMP_FILE
+from holdfast.core.contract.hooks.backups import STATE_FOLDER
+from holdfast.engines.backup.restic.build import database_endpoint
+from holdfast.engines.database.mariadb.names import GaleraPorts, names_of, ports_of
+from holdfast.engines.database.mariadb.service.layer_names import GaleraNames
+from holdfast.engines.edge.haproxy.build import ports_of as router_ports_of
+from holdfast.features.app_export.streams import DUMP_FILE
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.engines import only
 from tests.support.lab.hosting import as_user, readable, sql

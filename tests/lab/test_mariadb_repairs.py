@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from holdfast.common.errors import Exit
+from holdfast.core.contract.warnings import Code
 from holdfast.host.waiting import wait_until
-from holdfast.model.errors import Exit
-from holdfast.model.warnings import Code
 from tests.support.lab.cluster import describe, own_cluster
 from tests.support.lab.disk_space import disks_filled
 from tests.support.lab.engines import GALERA, Database, only, wait_for_warning

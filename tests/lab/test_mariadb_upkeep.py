@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.components.gluster.build import PROGRAM
+from holdfast.engines.files.gluster.build import PROGRAM
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.credentials import all_replaced

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from holdfast.core import agent
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.memory_budget import LIMIT_FILE, PROGRAM
+from holdfast.core.service.requests import OBSERVE
 from holdfast.host.waiting import wait_until
-from holdfast.model.member import Member
-from holdfast.model.memory_budget import LIMIT_FILE, PROGRAM
-from holdfast.runner import agent
-from holdfast.runner.onhost.requests import OBSERVE
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.probing import probe_entry
 

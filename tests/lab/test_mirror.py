@@ -12,10 +12,10 @@ from uuid import uuid4
 
 import pytest
 
-from holdfast.components.rsync.build import MIRROR, PORT, SERVER
-from holdfast.components.rsync.service.__main__ import PAUSE_S
-from holdfast.lab import partitions
-from holdfast.lab.computer import run
+from holdfast.engines.files.rsync.build import MIRROR, PORT, SERVER
+from holdfast.engines.files.rsync.service.__main__ import PAUSE_S
+from holdfast.testing.lab import partitions
+from holdfast.testing.lab.computer import run
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import machines, seconds_until
 from tests.support.lab.measurements import Measured

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.drills.monitoring.monitor import Monitor, Observations
-from holdfast.drills.monitoring.samples import ADDRESS_ROLE
-from holdfast.model.fault import HYPERVISOR
-from holdfast.runner.vault import Vault
-from holdfast.wire.base import Wire
-from holdfast.wire.local import LocalWire
-from holdfast.wire.ssh import connect
-from holdfast.workflows.clusters import address_of
+from holdfast.core.contract.hooks.faults import HYPERVISOR
+from holdfast.core.opening import address_of
+from holdfast.ssh.client import connect
+from holdfast.ssh.connection import Wire
+from holdfast.ssh.local import LocalWire
+from holdfast.state.vault import Vault
+from holdfast.testing.drills.monitoring.monitor import Monitor, Observations
+from holdfast.testing.drills.monitoring.samples import ADDRESS_ROLE
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

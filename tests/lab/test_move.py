@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.runner.vault import Vault
+from holdfast.state.vault import Vault
 from tests.support.lab.agency import OLD_URL, PASSWORD, URL, Agency, move_in
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.wordpress import Editor

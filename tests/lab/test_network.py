@@ -6,10 +6,10 @@ from collections.abc import Iterable
 
 import pytest
 
-from holdfast.audit import ports, tls
-from holdfast.runner import agent
-from holdfast.runner.onhost.connect import OPEN, try_connections
-from holdfast.runner.onhost.requests import CONNECT
+from holdfast.core import agent
+from holdfast.core.service.connect import OPEN, try_connections
+from holdfast.core.service.requests import CONNECT
+from holdfast.features.audit import ports, tls
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.prometheus.alert_commands import CURL_WITH_CERTIFICATE
+from holdfast.core.contract.templates import program_source
+from holdfast.engines.metrics.prometheus.alert_commands import CURL_WITH_CERTIFICATE
 from holdfast.host.waiting import holds_within
-from holdfast.model.templates import program_source
 from tests.support.lab import checkout, real_patroni
 from tests.support.lab.cluster import LabCluster, own_cluster, spec_of
 from tests.support.lab.customers import Customers
@@ -46,7 +46,7 @@ def test_the_cluster_runs_the_engines_of_debian_14_without_drift(forky: LabClust
 
 def test_each_patch_works_on_its_patroni_and_is_still_needed(forky: LabCluster) -> None:
     argv = ("python3", "-c", Path(real_patroni.__file__).read_text())
-    patches = program_source("holdfast.components.postgres", "sitecustomize")
+    patches = program_source("holdfast.engines.database.postgres", "sitecustomize")
     assert json.loads(forky.inside("a", *argv, stdin=patches)) == dict.fromkeys(real_patroni.CHECKS, True)
     assert json.loads(forky.inside("a", *argv)) == dict.fromkeys(real_patroni.CHECKS, False)
 

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.design.load import HOST_KEYS_FILE
+from holdfast.config.load import HOST_KEYS_FILE
+from holdfast.core.contract.hooks.backups import STATE_FOLDER
 from holdfast.host.waiting import holds_within
-from holdfast.model.backup import STATE_FOLDER
-from holdfast.runner import sealing
-from holdfast.runner.state import KEY_VARIABLE
-from holdfast.runner.vault import FOLDER, Vault
+from holdfast.state import sealing
+from holdfast.state.copies import KEY_VARIABLE
+from holdfast.state.vault import FOLDER, Vault
 from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

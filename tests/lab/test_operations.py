@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.model.event import Event
-from holdfast.model.task import Task
-from holdfast.runner.errors import RunError
-from holdfast.runner.operation import Operation
-from holdfast.workflows.clusters import cluster_of
+from holdfast.common.event import Event
+from holdfast.core.contract.task import Task
+from holdfast.core.errors import RunError
+from holdfast.core.opening import cluster_of
+from holdfast.core.operation import Operation
 from tests.support.lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab

@@ -13,12 +13,12 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from holdfast.design.load import load
+from holdfast.config.load import load
 from holdfast.host.waiting import wait_until
-from holdfast.lab import image
-from holdfast.lab.computer import IMAGES, PROGRAMS, run
-from holdfast.lab.plan import LabPlan, MachinePlan
-from holdfast.workflows.lab import lab_of
+from holdfast.testing.lab import image
+from holdfast.testing.lab.computer import IMAGES, PROGRAMS, run
+from holdfast.testing.lab.plan import LabPlan, MachinePlan
+from holdfast.testing.lab.steps import lab_of
 from tests.support.cluster_files import cached_design
 from tests.support.lab.emulated import Emulated, emulated, run_in_root, write_ssh_key
 from tests.support.project import ROOT
@@ -139,15 +139,15 @@ def test_a_machine_starts_suffers_each_fault_and_is_removed(computer: Computer) 
     assert "-P FORWARD DROP" in computer.shell("sudo iptables -S FORWARD")
     computer.shell(f"{IN_MACHINE} {REACH_MIRROR}")
 
-    computer.shell(f"{PYTHON} -m holdfast.lab.freezer freeze {lab} a")
+    computer.shell(f"{PYTHON} -m holdfast.testing.lab.freezer freeze {lab} a")
     assert computer.try_shell(ANSWERS).exit_status != 0
     computer.shell(f"sudo holdfast lab heal && {ANSWERS}")
 
-    computer.shell(f"{PYTHON} -m holdfast.lab.slow_disk slow {lab} a 4")
-    assert computer.shell(f"{PYTHON} -m holdfast.lab.slow_disk show {lab} a").startswith("4 ")
+    computer.shell(f"{PYTHON} -m holdfast.testing.lab.slow_disk slow {lab} a 4")
+    assert computer.shell(f"{PYTHON} -m holdfast.testing.lab.slow_disk show {lab} a").startswith("4 ")
     assert time_synchronous_writes(computer) > 8
-    computer.shell(f"{PYTHON} -m holdfast.lab.slow_disk hang {lab} a")
-    assert computer.shell(f"{PYTHON} -m holdfast.lab.slow_disk hangs {lab} a") == "yes"
+    computer.shell(f"{PYTHON} -m holdfast.testing.lab.slow_disk hang {lab} a")
+    assert computer.shell(f"{PYTHON} -m holdfast.testing.lab.slow_disk hangs {lab} a") == "yes"
     computer.shell(f"{IN_MACHINE} systemd-run --unit=writer dd if=/dev/zero of=/hanging bs=4096 count=1 oflag=dsync")
     assert computer.shell(f"sleep 15; {IN_MACHINE} systemctl is-active writer") == "active"
     computer.shell("sudo holdfast lab heal")

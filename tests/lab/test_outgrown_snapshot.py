@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.host.waiting import holds_within
-from holdfast.workflows.lab import lab_of
+from holdfast.testing.lab.steps import lab_of
 from tests.support.lab.cluster import own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.core.opening import address_of
 from holdfast.host import files
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
-from holdfast.wire.ssh import format_ssh_command
-from holdfast.workflows.clusters import address_of
+from holdfast.ssh.client import format_ssh_command
+from holdfast.state.vault import FOLDER, LAB_KEY_FILE
 from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.drills.history import RequestKind, requests_of_kind
-from holdfast.lab.processes import find_running_machines
+from holdfast.testing.drills.history import RequestKind, requests_of_kind
+from holdfast.testing.lab.processes import find_running_machines
 from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
 from tests.support.lab.customers import Customers
 from tests.support.lab.measurements import Measured

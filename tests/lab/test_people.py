@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.runner.state import KEY_VARIABLE
-from holdfast.runner.vault import Vault
-from holdfast.wire.client import asyncssh
+from holdfast.ssh.library import asyncssh
+from holdfast.state.copies import KEY_VARIABLE
+from holdfast.state.vault import Vault
 from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
 from tests.support.lab.credentials import all_replaced, opened_by, rotate_until, values_of
 from tests.support.lab.measurements import Measured

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.hardware.build import REPORT, SERVICE
+from holdfast.engines.system.hardware.build import REPORT, SERVICE
 from tests.support.device_samples import Json, ata, nvme
 from tests.support.lab.cluster import LabCluster, lab_cluster
 

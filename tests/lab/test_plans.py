@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.spec import ApplicationOptions
+from holdfast.config.spec import ApplicationOptions
 from tests.support.lab.cluster import CLI, LabCluster, lab_cluster, leaders
 from tests.support.project import ROOT
 

@@ -7,10 +7,10 @@ from contextlib import contextmanager
 
 import pytest
 
+from holdfast.core.contract.hooks.live_import import Command
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
-from holdfast.model.live_import import Command
 from tests.support.lab.engines import only
 from tests.support.lab.postgres_pair import NEW_SETTINGS, OLD_SETTINGS, Move, Server, server
 

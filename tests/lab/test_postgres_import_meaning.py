@@ -11,12 +11,12 @@ from typing import cast
 import psycopg
 import pytest
 
-from holdfast.components.postgres.dump_loading import CODE_POINT_DUMPS, DUMPS
-from holdfast.components.postgres.import_traps import LIKE_EN_US
-from holdfast.model.dump import DumpError, Dumps
-from holdfast.model.live_import import Command
-from holdfast.moving.database import run_script
-from holdfast.wire.sql import BulkSession, _Session
+from holdfast.clients.sql import BulkSession, _Session
+from holdfast.core.contract.hooks.dumps import DumpError, Dumps
+from holdfast.core.contract.hooks.live_import import Command
+from holdfast.engines.database.postgres.dump_loading import CODE_POINT_DUMPS, DUMPS
+from holdfast.engines.database.postgres.import_traps import LIKE_EN_US
+from holdfast.features.app_import.database import run_script
 from tests.support.lab.engines import only
 from tests.support.lab.postgres_pair import NEW_SETTINGS, OLD_SETTINGS, Move, Server, server
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.runner.backup_plan import plan_backup
+from holdfast.features.backup.plan import plan_backup
 from scripts.soak.receipts import Rewind
 from tests.support.cpu_steal import LateError, LossError
 from tests.support.lab import inventory

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.errors import Exit
+from holdfast.common.errors import Exit
 from tests.support.lab.cluster import LabCluster, own_cluster, spec_of
 from tests.support.lab.measurements import Measured
 

@@ -7,8 +7,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from holdfast.components.keepalived.service.gateway import TAKEOVER_S
-from holdfast.lab.computer import run
+from holdfast.engines.edge.keepalived.service.gateway import TAKEOVER_S
+from holdfast.testing.lab.computer import run
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.command_provider import API, HOSTS, PORT, SPEC, VIP
 from tests.support.lab.edges import machines, seconds_until, visit

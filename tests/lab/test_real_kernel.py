@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
+from holdfast.core.contract.context import TUNNEL_INTERFACE
 from holdfast.host.waiting import wait_until
-from holdfast.lab.plan import LabPlan, MachinePlan
-from holdfast.model.component import TUNNEL_INTERFACE
+from holdfast.testing.lab.plan import LabPlan, MachinePlan
 from tests.support.lab.cluster import IGNORED, LabCluster, describe
 from tests.support.lab.emulated import KERNEL, Emulated, emulated, write_ssh_key
 from tests.support.lab.measurements import Measured

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.audit import ports, tls
+from holdfast.features.audit import ports, tls
 from holdfast.host.waiting import holds_within
-from holdfast.lab.api import server
-from holdfast.lab.processes import find_running_machines
+from holdfast.testing.lab.api import server
+from holdfast.testing.lab.processes import find_running_machines
 from tests.support.lab.customers import Customers
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.galera.names import STANDARD
-from holdfast.components.galera.service.guard import PID_FILE
-from holdfast.drills.faults.machines import HARD_DISK_WRITES_PER_S
-from holdfast.lab import slow_disk
+from holdfast.engines.database.mariadb.names import STANDARD
+from holdfast.engines.database.mariadb.service.guard import PID_FILE
+from holdfast.testing.drills.faults.machines import HARD_DISK_WRITES_PER_S
+from holdfast.testing.lab import slow_disk
 from tests.support.lab.cluster import LabCluster, describe
 from tests.support.lab.disk_space import disks_filled
 from tests.support.lab.edges import seconds_until

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.valkey.service.server import WRITE_TOLERANCE_S
+from holdfast.engines.cache.valkey.service.server import WRITE_TOLERANCE_S
 from holdfast.host.waiting import holds_within
 from tests.support.lab.cluster import LabCluster, made_healthy, own_cluster
 from tests.support.lab.measurements import Measured

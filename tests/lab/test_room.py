@@ -14,8 +14,12 @@ from http.client import HTTPException
 
 import pytest
 
-from holdfast.components.nginx.build import ACCESS_LOG, LOG_FILE_MB, LOGS_MB
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
+from holdfast.core.contract.thresholds import (
+    BACKUPS_REFUSED_PERCENT,
+    DISK_NEARLY_FULL_PERCENT,
+    UPLOADS_REFUSED_PERCENT,
+)
+from holdfast.engines.edge.nginx.build import ACCESS_LOG, LOG_FILE_MB, LOGS_MB
 from tests.support.lab.cluster import LabCluster, describe
 from tests.support.lab.disk_space import disks_filled, inodes_used, used_percent
 from tests.support.lab.edges import seconds_until

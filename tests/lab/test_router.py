@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.lab import machine, partitions
-from holdfast.lab.computer import run, run_unchecked
-from holdfast.lab.lab import Lab, MachinePlan
-from holdfast.lab.plan import bridge_name
-from holdfast.lab.router import ROUND_TRIP_S
+from holdfast.testing.lab import machine, partitions
+from holdfast.testing.lab.computer import run, run_unchecked
+from holdfast.testing.lab.lab import Lab, MachinePlan
+from holdfast.testing.lab.plan import bridge_name
+from holdfast.testing.lab.router import ROUND_TRIP_S
 from tests.support.lab.bare_machines import LISTENER, VISITOR, plan_of_two
 from tests.support.lab.measurements import Measured
 from tests.support.lab.traces import traces

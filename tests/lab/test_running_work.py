@@ -11,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from holdfast.components.app.spec import port_of
-from holdfast.lab.processes import find_running_machines
+from holdfast.engines.app.spec import port_of
+from holdfast.testing.lab.processes import find_running_machines
 from tests.support.lab.cluster import own_cluster
 from tests.support.lab.edges import seconds_until
 
@@ -137,7 +137,7 @@ def test_a_run_that_is_left_out_is_reported(cluster):
 def test_the_servers_know_the_days_on_which_the_clocks_change(cluster):
     ask_host = (
         "import sys, datetime as d; sys.path.insert(0, sys.argv[1]);"
-        "from holdfast.components.app.service.calendars import next_due;"
+        "from holdfast.engines.app.service.calendars import next_due;"
         "print(next_due('02:30 Europe/Berlin', d.datetime(2027, 3, 27, 12, tzinfo=d.UTC)))"
     )
     find = "find /usr/local/lib/holdfast/ -path '*/app/service/calendars.py'"

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.folders import first_container_id
-from holdfast.moving.transfer import SLOW_COPY_NOTICE
+from holdfast.config.options.folders import first_container_id
+from holdfast.features.app_import.transfer import SLOW_COPY_NOTICE
 from tests.support import sqlite_ledger
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.hosting import as_user

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from holdfast.components.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT, VOLUMES
+from holdfast.engines.files.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT, VOLUMES
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.host_changes import apply, name_hosts, start_machines
 from tests.support.lab.measurements import Measured

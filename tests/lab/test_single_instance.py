@@ -14,7 +14,7 @@ from threading import Event
 
 import pytest
 
-from holdfast.lab.hypervisor import LabHypervisor
+from holdfast.testing.lab.hypervisor import LabHypervisor
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.measurements import Measured
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.nginx.relay import PORT
-from holdfast.lab import partitions
-from holdfast.lab.computer import run
+from holdfast.engines.edge.nginx.relay import PORT
+from holdfast.testing.lab import partitions
+from holdfast.testing.lab.computer import run
 from tests.support.lab.acme import authority, name_server
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import NAME, machines, seconds_until, visit

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab import freezer
-from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS
+from holdfast.testing.lab import freezer
+from holdfast.testing.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS
 from tests.support.lab.cluster import LabCluster, Status, describe, lab_cluster, spec_of
 from tests.support.lab.measurements import Measured
 

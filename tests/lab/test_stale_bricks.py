@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from holdfast.components.gluster.build import PROGRAM, SCRUB_UNIT, SERVER_UNIT
+from holdfast.engines.files.gluster.build import PROGRAM, SCRUB_UNIT, SERVER_UNIT
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.shared_folders import COPY, FOLDER, SPEC

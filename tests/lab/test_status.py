@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.runner.vault import Vault
-from holdfast.views.runbook import read_sections
+from holdfast.features.runbook.output import read_sections
+from holdfast.state.vault import Vault
 from tests.support.lab.cluster import KEPT_LAB, LabCluster
 from tests.support.lab.measurements import Measured
 from tests.support.runbook import commands

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 
-from holdfast.drills.history import RequestKind
+from holdfast.testing.drills.history import RequestKind
 from tests.support.lab.cluster import LabCluster, describe
 from tests.support.lab.customers import Customers
 from tests.support.lab.measurements import Measured

@@ -13,9 +13,9 @@ from datetime import UTC, datetime
 import pytest
 
 from holdfast.host.waiting import wait_until
-from holdfast.lab import network
-from holdfast.lab.plan import gateway, link_name
-from holdfast.workflows.lab import lab_of
+from holdfast.testing.lab import network
+from holdfast.testing.lab.plan import gateway, link_name
+from holdfast.testing.lab.steps import lab_of
 from scripts.soak.receipts import Receipt
 from tests.support.lab import checkout
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, UPLOADS, Record

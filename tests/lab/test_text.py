@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.load import load
-from holdfast.lab.image import lowerdir, required_contents
-from holdfast.model.parts import Certificate, File, Unit, User, fill_values
-from holdfast.model.programs import CURRENT_VERSION, program_sources
-from holdfast.runner import authority
-from holdfast.runner.vault import Vault
+from holdfast.config.load import load
+from holdfast.core.contract.parts import Certificate, File, Unit, User, fill_values
+from holdfast.core.contract.programs import CURRENT_VERSION, program_sources
+from holdfast.core.design.design import Design, make_design
+from holdfast.state import authority
+from holdfast.state.vault import Vault
+from holdfast.testing.lab.image import lowerdir, required_contents
 from tests.support.lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab

@@ -9,14 +9,14 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.lab import machine, router, topology
-from holdfast.lab.api.cloud import resource_id
-from holdfast.lab.computer import run, run_unchecked
-from holdfast.lab.hypervisor import LabHypervisor
-from holdfast.lab.lab import Lab
-from holdfast.lab.plan import LabPlan, Topology, find_machine
-from holdfast.model.fault import Injection
-from holdfast.workflows.lab import new_lab
+from holdfast.core.contract.hooks.faults import Injection
+from holdfast.testing.lab import machine, router, topology
+from holdfast.testing.lab.api.cloud import resource_id
+from holdfast.testing.lab.computer import run, run_unchecked
+from holdfast.testing.lab.hypervisor import LabHypervisor
+from holdfast.testing.lab.lab import Lab
+from holdfast.testing.lab.plan import LabPlan, Topology, find_machine
+from holdfast.testing.lab.steps import new_lab
 from tests.support.lab.cluster import CLI, LabCluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.providers import furnished

@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from holdfast.components.app.spec import port_of
-from holdfast.components.nginx.build import drain_host
-from holdfast.model.member import Member
-from holdfast.model.terms import EDGE_CACHE_PROGRAM
+from holdfast.core.contract.kinds import EDGE_CACHE_PROGRAM
+from holdfast.core.contract.member import Member
+from holdfast.engines.app.spec import port_of
+from holdfast.engines.edge.nginx.build import drain_host
 from tests.support.http_cases import CASES, HTML, JSON, PUBLIC, STRONG, TEXT, Case, answering, asking
 from tests.support.lab.cluster import own_cluster
 

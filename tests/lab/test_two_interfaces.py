@@ -7,11 +7,11 @@ from functools import cache
 
 import pytest
 
-from holdfast.components.keepalived.service.gateway import UPLINK_SETTLE_S
-from holdfast.lab import topology
-from holdfast.lab.api.cloud import MOVE_DURATION_S
-from holdfast.lab.computer import run_unchecked
-from holdfast.lab.plan import Topology, find_machine
+from holdfast.engines.edge.keepalived.service.gateway import UPLINK_SETTLE_S
+from holdfast.testing.lab import topology
+from holdfast.testing.lab.api.cloud import MOVE_DURATION_S
+from holdfast.testing.lab.computer import run_unchecked
+from holdfast.testing.lab.plan import Topology, find_machine
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured
 from tests.support.lab.providers import RentedCluster, shop_of_page

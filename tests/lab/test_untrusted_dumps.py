@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.moving.database import find_database
+from holdfast.features.app_import.database import find_database
 from tests.support.dumps import accepted_cuts
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Till
 from tests.support.lab.cluster import LabCluster, own_cluster

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.components.wireguard.build import KEYS_FOLDER, PORT, PROGRAM, UNIT
-from holdfast.lab.plan import Topology
-from holdfast.model.component import TUNNEL_INTERFACE
+from holdfast.core.contract.context import TUNNEL_INTERFACE
+from holdfast.engines.system.wireguard.build import KEYS_FOLDER, PORT, PROGRAM, UNIT
+from holdfast.testing.lab.plan import Topology
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.credentials import rotate_until
 from tests.support.lab.customers import Customers

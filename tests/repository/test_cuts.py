@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.runner.sealing import seal
+from holdfast.state.sealing import seal
 from scripts.soak.receipts import Receipt, Rewind, describe_order_errors
 from tests.support.lab.disks import EMPTY, NEEDED, Disk, torn_files
 from tests.support.lab.power_cuts import COMMANDS, cases

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-import holdfast.components
+import holdfast.engines.system
 from holdfast import catalog
-from holdfast.components import registry
-from holdfast.design.design import make_design
-from holdfast.design.load import load
-from holdfast.design.parse import parse
-from holdfast.design.render import render_design
-from holdfast.model.errors import Exit
-from holdfast.model.member import Member
-from holdfast.model.probes import Output
-from holdfast.views.go_live import ITEMS
+from holdfast.common.errors import Exit
+from holdfast.config.load import load
+from holdfast.config.parse import parse
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Output
+from holdfast.core.design.design import make_design
+from holdfast.core.design.render import render_design
+from holdfast.core.registry import registry
+from holdfast.features.go_live.checklist import ITEMS
 from scripts import alerts_page, pages
 from scripts.databases_page import databases_page
 from tests.support import project
@@ -69,7 +69,10 @@ def test_the_page_of_alerts_is_fresh() -> None:
 
 
 def test_the_checklist_is_fresh() -> None:
-    page, mark = ROOT / "docs/how-to/go-live.md", "<!-- `make docs` writes the rest, from views/go_live.py. -->\n"
+    page, mark = (
+        ROOT / "docs/how-to/go-live.md",
+        "<!-- `make docs` writes the rest, from features/go_live/checklist.py. -->\n",
+    )
     text = page.read_text().partition(mark)[0] + mark
     for heading, is_judged in (("What the command checks", True), ("What only you can check", False)):
         items = (each for each in ITEMS if bool(each.judge) == is_judged)
@@ -208,9 +211,9 @@ def test_pages_show_examples_as_they_are(page: str, example: str) -> None:
 
 
 def example() -> dict[str, str]:
-    """Path below components/ → text, of every file that the page shows."""
+    """Path below engines/system/ → text, of every file that the page shows."""
     found = BLOCK.finditer((ROOT / "CONTRIBUTING.md").read_text())
-    return {each["path"].removeprefix("src/holdfast/components/"): each["text"] for each in found}
+    return {each["path"].removeprefix("src/holdfast/engines/system/"): each["text"] for each in found}
 
 
 @pytest.fixture
@@ -220,17 +223,17 @@ def motd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         path = tmp_path / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    monkeypatch.setattr(holdfast.components, "__path__", [*holdfast.components.__path__, str(tmp_path)])
-    monkeypatch.setitem(catalog.COMPONENTS, "motd", "holdfast.components.motd")
+    monkeypatch.setattr(holdfast.engines.system, "__path__", [*holdfast.engines.system.__path__, str(tmp_path)])
+    monkeypatch.setitem(catalog.COMPONENTS, "motd", "holdfast.engines.system.motd")
     importlib.invalidate_caches()
     yield tmp_path / "motd"
-    for name in [each for each in sys.modules if each.startswith("holdfast.components.motd")]:
+    for name in [each for each in sys.modules if each.startswith("holdfast.engines.system.motd")]:
         del sys.modules[name]
-    vars(holdfast.components).pop("motd", None)
+    vars(holdfast.engines.system).pop("motd", None)
 
 
 def test_the_component_of_the_contributing_page_works(motd: Path) -> None:
-    known = holdfast.components.registry.__wrapped__()
+    known = registry.__wrapped__()
     assert "motd" in known, "a folder and its line in the catalog are all it takes"
     made = make_design(load(EXAMPLE), known)
     assert render_design(made)["a/etc/motd.d/holdfast"].startswith("a (10.77.0.11, zone rack1) of cluster shop.\n")

@@ -9,7 +9,7 @@ from benchmarks import plan
 from benchmarks.false_failovers import DISTURBANCES, SPEC
 from benchmarks.plan import PACKAGES
 
-from holdfast.drills.faults.catalogue import faults_of
+from holdfast.testing.drills.faults.catalogue import faults_of
 from tests.support.cluster_files import build_design
 
 

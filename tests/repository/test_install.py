@@ -11,8 +11,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from holdfast import __version__
-from holdfast.design.load import load
-from holdfast.workflows.demo import EXAMPLE
+from holdfast.config.load import load
+from holdfast.testing.demo.steps import EXAMPLE
 from tests.support import project
 from tests.support.cli import a_shop
 from tests.support.lab.installed import run

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from jinja2 import ChainableUndefined, Environment, FileSystemLoader
 
-from holdfast.components import registry
+from holdfast.core.registry import registry
 from tests.support import project
 from tests.support.layouts import probes
 

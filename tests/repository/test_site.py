@@ -8,16 +8,17 @@ from pathlib import Path
 import pytest
 from markdown_it import MarkdownIt
 
-from holdfast.components import registry
+from holdfast.core.registry import registry
 from scripts.site_sources import pages, translated, write_sources
+from tests.support import project
 from tests.support.project import ROOT
 
 
 @pytest.mark.parametrize(
     ("page", "written", "wanted"),
     [
-        ("docs/limits.md", "[a](../src/holdfast/components/app/README.md#b)", "[a](components/app/README.md#b)"),
-        ("src/holdfast/components/app/README.md", "[a](../../../../docs/limits.md)", "[a](../../limits.md)"),
+        ("docs/limits.md", "[a](../src/holdfast/engines/app/README.md#b)", "[a](engines/app/README.md#b)"),
+        ("src/holdfast/engines/app/README.md", "[a](../../../../docs/limits.md)", "[a](../../limits.md)"),
         ("docs/how-to/php.md", "[`a`](../../examples/php)", "[`a`](../examples/php.md)"),
         ("README.md", "![a](docs/pictures/cluster.svg)", "![a](pictures/cluster.svg)"),
     ],
@@ -56,7 +57,9 @@ def test_the_site_is_sound(tmp_path: Path) -> None:
     site = tmp_path / "site"
 
     home = (site / "index.html").read_text()
-    assert [name for name in registry() if f'components/{name}/index.html"' not in home] == []
+    assert [
+        name for name in registry() if f'{project.COMPONENTS[name].relative_to(project.SRC)}/index.html"' not in home
+    ] == []
     assert "gunicorn" in article(site, "examples/django.md") or not (ROOT / ".git").exists()
 
     loads = re.compile(r'<(?:script|link|img)\b[^>]*="(?:https?:)?//[^"]*')

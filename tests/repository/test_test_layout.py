@@ -8,8 +8,8 @@ from tests.support import project
 from tests.support.rules import must_be_empty
 
 TESTS = project.ROOT / "tests"
-# Folders without a namesake in src/holdfast/. `lab` is for real machines, so `lab_unit` has the pure tests of `lab/`.
-OTHER_FOLDERS = {"examples", "lab_unit", "repository", "soak"}
+# Folders without a namesake in src/holdfast/. `lab` is for real machines.
+OTHER_FOLDERS = {"examples", "lab", "repository", "soak"}
 
 
 def imported_names(path: Path) -> Iterator[tuple[int, str]]:

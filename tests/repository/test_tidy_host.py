@@ -5,24 +5,30 @@ import re
 import sys
 from pathlib import Path
 
-from holdfast.model.programs import with_imports
+from holdfast.core.contract.programs import with_imports
 from tests.support import project
 from tests.support.rules import core_files, must_be_empty, texts_of
 
 # Who renames by itself, each with its reason.
 RENAMES_ITSELF = {
     "host/files.py": "the one way",
-    "model/templates.py": "a cache that checks what it reads, of a part that may not import `host`",
-    "runner/onhost/switch.py": "a program that has nothing of ours beside it, in a folder on tmpfs",
-    "components/base/service/put_aside.py": "damaged data, perhaps to another disk; what comes back goes again",
-    "components/restic/service/placing.py": "thousands of files, perhaps to another disk, flushed once at the end",
-    "moving/service/publish.py": "thousands of files, flushed before and after; it has nothing of ours beside it",
-    "moving/service/old_site.py": "it runs on an old server, whose Python may be too old for `host/files.py`",
-    "lab/": "machines that are thrown away",
+    "core/contract/templates.py": "a cache that checks what it reads, of a part that may not import `host`",
+    "testing/drills/service/switch.py": "a program that has nothing of ours beside it, in a folder on tmpfs",
+    "engines/system/base/service/put_aside.py": "damaged data, perhaps to another disk; what comes back goes again",
+    "engines/backup/restic/service/placing.py": (
+        "thousands of files, perhaps to another disk, flushed once at the end"
+    ),
+    "features/app_import/service/publish.py": (
+        "thousands of files, flushed before and after; it has nothing of ours beside it"
+    ),
+    "features/live_import/service/old_site.py": (
+        "it runs on an old server, whose Python may be too old for `host/files.py`"
+    ),
+    "testing/lab/": "machines that are thrown away",
 }
 # Shell that moves files and need not flush them.
 MOVES_UNFLUSHED = {
-    "components/pgbackrest/faults.py": "a drill's own damage",
+    "engines/backup/pgbackrest/faults.py": "a drill's own damage",
 }
 
 
@@ -90,28 +96,32 @@ ONE_WAY = {
 # Who does one of those by itself, each with its reason.
 DOES_IT_ITSELF = {
     "host/": "the one way",
-    "moving/service/publish.py": "it imports nothing of ours, and its flush takes as long as the data need",
-    "moving/service/old_site.py": "it runs on an old server, whose Python may be too old for `host/`",
-    "moving/service/survey.py": "it finds out whether an old server's Python is too old",
-    "runner/onhost/switch.py": "it undoes a fault when nothing else of ours may work, so it imports nothing of ours",
+    "features/app_import/service/publish.py": (
+        "it imports nothing of ours, and its flush takes as long as the data need"
+    ),
+    "features/live_import/service/old_site.py": "it runs on an old server, whose Python may be too old for `host/`",
+    "features/live_import/service/survey.py": "it finds out whether an old server's Python is too old",
+    "testing/drills/service/switch.py": (
+        "it undoes a fault when nothing else of ours may work, so it imports nothing of ours"
+    ),
 }
 # Who sleeps in a loop by itself, each with its reason.
 PACES_ITSELF = {
     **DOES_IT_ITSELF,
-    "components/keepalived/service/__main__.py": "checks at a fixed rate, with real-time priority",
-    "components/watcher/service/heartbeats.py": "sleeps until a peer falls silent, then asks at the rate of beats",
-    "components/watcher/service/self_fencing.py": "looks four times as often while a peer is silent",
-    "components/watcher/service/hangs.py": "counts time in slices, so that a pause of this host is no timeout",
-    "components/watcher/service/local_dcs.py": "looks sooner on a suspicion, and rests after it has acted",
-    "components/base/service/inspection.py": "sends a fixed number of echo requests at a fixed rate",
-    "components/app/service/before_release.py": "a backoff: it announces each pause, and a list of them ends it",
+    "engines/edge/keepalived/service/__main__.py": "checks at a fixed rate, with real-time priority",
+    "engines/database/watcher/service/heartbeats.py": (
+        "sleeps until a peer falls silent, then asks at the rate of beats"
+    ),
+    "engines/database/watcher/service/self_fencing.py": "looks four times as often while a peer is silent",
+    "engines/database/watcher/service/hangs.py": "counts time in slices, so that a pause of this host is no timeout",
+    "engines/database/watcher/service/local_dcs.py": "looks sooner on a suspicion, and rests after it has acted",
+    "engines/system/base/service/inspection.py": "sends a fixed number of echo requests at a fixed rate",
+    "engines/app/service/before_release.py": "a backoff: it announces each pause, and a list of them ends it",
 }
 
 
 def server_code() -> list[Path]:
-    return [
-        path for path in project.modules().values() if {"service", "onhost", "host"} & set(path.parent.parts[-2:])
-    ]
+    return [path for path in project.modules().values() if {"service", "host"} & set(path.parent.parts[-2:])]
 
 
 def calls(node: ast.AST, names: str) -> list[ast.Call]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.programs import program_part
+from holdfast.core.contract.programs import program_part
 from scripts.soak.plan import plan_steps, unsupported_reason
 from scripts.soak.till_source import write_code
 from tests.support.lab.old_bugs import BUGS, OldBug

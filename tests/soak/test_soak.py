@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.lab import lab_copy
-from holdfast.design.lab_copy import rewrite_for_lab
-from holdfast.design.planning.first_file import spec_of
-from holdfast.model.errors import Exit, UsageError
-from holdfast.workflows.clusters import open_design
-from holdfast.workflows.lab import lab_of
+from holdfast.common.errors import Exit, UsageError
+from holdfast.core.opening import open_design
+from holdfast.features.init.planning.first_file import spec_of
+from holdfast.testing.lab.cluster_copy import rewrite_for_lab
+from holdfast.testing.lab.command import lab_copy
+from holdfast.testing.lab.steps import lab_of
 from scripts.soak import cluster_file
 from scripts.soak.growth import Usage, find_leaks
 from scripts.soak.operator import Operator

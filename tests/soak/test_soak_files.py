@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 
 import holdfast.cli
-from holdfast.components import registry
-from holdfast.design.design import make_design
-from holdfast.design.errors import SpecError
-from holdfast.design.planning.first_file import spec_of
-from holdfast.lab import topology
-from holdfast.lab.plan import LabError
-from holdfast.model.errors import Exit
-from holdfast.model.grouping import group_by_key
-from holdfast.workflows.clusters import open_design, refuse_outside_services
-from holdfast.workflows.lab import lab_of
+from holdfast.common.errors import Exit
+from holdfast.common.grouping import group_by_key
+from holdfast.config.errors import SpecError
+from holdfast.core.design.design import make_design
+from holdfast.core.opening import open_design, refuse_outside_services
+from holdfast.core.registry import registry
+from holdfast.features.init.planning.first_file import spec_of
+from holdfast.testing.lab import topology
+from holdfast.testing.lab.plan import LabError
+from holdfast.testing.lab.steps import lab_of
 from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
 from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
 from scripts.soak.operator import Operator

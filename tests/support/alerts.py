@@ -3,9 +3,9 @@
 import json
 from typing import Any
 
-from holdfast.design.design import Design
-from holdfast.model.member import Member
-from holdfast.model.parts import File, unescape_content
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import File, unescape_content
+from holdfast.core.design.design import Design
 from tests.support.cluster_files import build_design
 
 TEXT = """\

@@ -4,11 +4,11 @@ from functools import cache
 
 import pytest
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
-from holdfast.model.member import Member
-from holdfast.model.parts import File
+from holdfast.config.errors import SpecError
+from holdfast.config.parse import parse
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import File
+from holdfast.core.design.design import Design, make_design
 from tests.support.cluster_files import build_spec
 
 TEXT = """\

@@ -4,7 +4,7 @@ import zlib
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.audit.facts import AuditFacts
+from holdfast.features.audit.facts import AuditFacts
 from holdfast.host import records
 
 NOW = datetime(2026, 12, 24, 21, tzinfo=UTC)

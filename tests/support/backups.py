@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from holdfast.components.galera.service.catalog import CatalogEntry
-from holdfast.components.restic.service.repository import Snapshot
-from holdfast.components.restic.service.retention import find_expired
-from holdfast.model.backup_schedule import DAY_S
+from holdfast.engines.backup.restic.service.repository import Snapshot
+from holdfast.engines.backup.restic.service.retention import find_expired
+from holdfast.engines.backup.schedule import DAY_S
+from holdfast.engines.database.mariadb.service.catalog import CatalogEntry
 
 NOW, KEEP_S = 1000 * DAY_S, 7 * DAY_S
 

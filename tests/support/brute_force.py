@@ -3,8 +3,8 @@
 import math
 from itertools import combinations, permutations
 
-from holdfast.drills.check.values import LedgerHistory, RegisterHistory, RegisterRead, RegisterWrite
-from holdfast.drills.history import Outcome
+from holdfast.testing.drills.check.values import LedgerHistory, RegisterHistory, RegisterRead, RegisterWrite
+from holdfast.testing.drills.history import Outcome
 
 Request = tuple[float, float, bool, bool, frozenset[str]]
 """Start, end, whether it must have happened, whether it reads, and its keys."""

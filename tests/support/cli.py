@@ -9,12 +9,11 @@ from pathlib import Path
 import pytest
 
 import holdfast.cli
-from holdfast.model.errors import Exit
-from holdfast.model.probes import Output
-from holdfast.runner import agent
-from holdfast.runner.releases import Releases
-from holdfast.wire.base import Address, Wire, WireError
-from holdfast.workflows import clusters
+from holdfast.common.errors import Exit
+from holdfast.core import agent, opening
+from holdfast.core.contract.probes import Output
+from holdfast.ssh.connection import Address, Wire, WireError
+from holdfast.state.releases import Releases
 from tests.support.cluster_files import cached_design
 from tests.support.fake_machine import Data, Machine
 from tests.support.probing import http_answer
@@ -93,8 +92,8 @@ class Desk:
 
     def __post_init__(self) -> None:
         self.monkeypatch.chdir(self.folder)
-        self.monkeypatch.setattr(clusters, "connect", self._connect)
-        self.monkeypatch.setattr(clusters, "make_design", cached_design)
+        self.monkeypatch.setattr(opening, "connect", self._connect)
+        self.monkeypatch.setattr(opening, "make_design", cached_design)
 
     async def _connect(self, where: Address) -> Wire:
         if where.host in self.down:

@@ -4,11 +4,11 @@ from collections import deque
 from collections.abc import Mapping
 from functools import cache, lru_cache
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.load import load
-from holdfast.design.parse import parse
-from holdfast.model.contract import Component
-from holdfast.model.spec import Spec
+from holdfast.config.load import load
+from holdfast.config.parse import parse
+from holdfast.config.spec import Spec
+from holdfast.core.contract.component import Component
+from holdfast.core.design.design import Design, make_design
 from tests.support.project import ROOT
 
 # Stands for the digest of every source directory.

@@ -8,19 +8,19 @@ from types import MappingProxyType
 from typing import Any
 
 from holdfast import catalog
-from holdfast.components import registry
-from holdfast.components.postgres.service.dcs import Dcs
-from holdfast.components.postgres.service.facts import MemberFacts
-from holdfast.components.postgres.spec import PostgresOptions
-from holdfast.design import bind
+from holdfast.common.finding import Finding
+from holdfast.config.options.promises import Durability, Promises
+from holdfast.config.options.ssh import Ssh
+from holdfast.config.spec import Host, Layer, Options, Problem, Spec
+from holdfast.core.contract.component import Component, Instance
+from holdfast.core.contract.hooks.guarantees import Guarantees
+from holdfast.core.contract.probes import Reading, State
+from holdfast.core.design import bind
+from holdfast.core.registry import registry
+from holdfast.engines.database.postgres.service.dcs import Dcs
+from holdfast.engines.database.postgres.service.facts import MemberFacts
+from holdfast.engines.database.postgres.spec import PostgresOptions
 from holdfast.host.dcs import DcsError
-from holdfast.model.contract import Component, Instance
-from holdfast.model.finding import Finding
-from holdfast.model.guarantees import Guarantees
-from holdfast.model.probes import Reading, State
-from holdfast.model.promises import Durability, Promises
-from holdfast.model.spec import Host, Layer, Options, Problem, Spec
-from holdfast.model.ssh import Ssh
 from tests.support.cluster_files import build_spec
 
 # Every engine that can serve a database, the default first. A new one meets the whole suite of promises by this.

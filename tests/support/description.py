@@ -3,12 +3,12 @@
 import re
 from functools import cache
 
-from holdfast.design.design import weaknesses
-from holdfast.design.planning.prices import read_prices
-from holdfast.design.planning.propose import assess
-from holdfast.design.planning.reading import read_answers
-from holdfast.views.description.markdown import render_description
-from holdfast.views.description.subject import Subject
+from holdfast.core.design.design import weaknesses
+from holdfast.features.design_document.output import render_description
+from holdfast.features.design_document.subject import Subject
+from holdfast.features.init.planning.prices import read_prices
+from holdfast.features.init.planning.propose import assess
+from holdfast.features.init.planning.reading import read_answers
 from tests.support.failures import design
 
 THREE = "a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3"

@@ -4,16 +4,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Network
 
-from holdfast.design.cluster_status import Status, derive_status
-from holdfast.design.design import Design, make_design
-from holdfast.model.component import Declaration, Need, Offer, Peer
-from holdfast.model.contract import Component, Leading
-from holdfast.model.member import Member
-from holdfast.model.probes import Reading, State
-from holdfast.model.promises import Durability, Promises
-from holdfast.model.spec import EdgeOptions, Host, Layer, Spec
-from holdfast.model.ssh import Ssh
-from holdfast.model.terms import Terms
+from holdfast.config.options.promises import Durability, Promises
+from holdfast.config.options.ssh import Ssh
+from holdfast.config.spec import EdgeOptions, Host, Layer, Spec
+from holdfast.core.contract.component import Component, Leading
+from holdfast.core.contract.context import Declaration, Need, Offer, Peer
+from holdfast.core.contract.kinds import Terms
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Reading, State
+from holdfast.core.design.design import Design, make_design
+from holdfast.core.status.status import Status, derive_status
 
 
 class Entry(Terms):

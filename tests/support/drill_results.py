@@ -4,7 +4,9 @@ import random
 from dataclasses import replace
 from functools import cache
 
-from holdfast.drills.record import (
+from holdfast.common.verdict import Verdict
+from holdfast.features.show.topology.svg import topology_svg
+from holdfast.testing.drills.record import (
     CheckResult,
     DrillRecord,
     InjectedFault,
@@ -15,8 +17,6 @@ from holdfast.drills.record import (
     Proof,
     Unsupported,
 )
-from holdfast.model.verdict import Verdict
-from holdfast.views.svg import topology_svg
 from tests.support.diagram_cluster import make
 
 NASTY = "</script><script>alert(1)</script> | `x` ]]> & \"q\" 'p' \x00\x1b[31m \ud800 <!-- **b** [a](http://e)"

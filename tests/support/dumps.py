@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.model.dump import DumpError, Dumps
+from holdfast.core.contract.hooks.dumps import DumpError, Dumps
 from tests.support.effort import sample
 
 

@@ -3,13 +3,13 @@
 import asyncio
 from pathlib import Path
 
-from holdfast.design.design import make_design
-from holdfast.model.event import Event
-from holdfast.model.spec import Spec
-from holdfast.runner.cluster import Cluster
-from holdfast.runner.plan import Plan
-from holdfast.runner.vault import Vault
-from holdfast.wire.base import Wire, WireError
+from holdfast.common.event import Event
+from holdfast.config.spec import Spec
+from holdfast.core.cluster import Cluster
+from holdfast.core.design.design import make_design
+from holdfast.core.plan.plan import Plan
+from holdfast.ssh.connection import Wire, WireError
+from holdfast.state.vault import Vault
 from tests.support.fake_machine import Machine
 from tests.support.toy_engines import TOYS, spec
 

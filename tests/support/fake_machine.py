@@ -7,8 +7,8 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from typing import Any
 
-from holdfast.model.probes import Output
-from holdfast.runner import agent
+from holdfast.core import agent
+from holdfast.core.contract.probes import Output
 from tests.support.fake_wire import FakeWire
 
 Data = dict[str, Any]
@@ -35,7 +35,7 @@ class Machine:
             "state": {},
         }
     )
-    # Services that are not ours, as `onhost.units.foreign` tells them; they run while they are in ``running``.
+    # Services that are not ours, as `service.units.foreign` tells them; they run while they are in ``running``.
     foreign: list[Data] = field(default_factory=list)
     # Units that run what an update has replaced; a restart asked for mends that.
     outdated: set[str] = field(default_factory=set)

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from holdfast.design.design import Design, make_design
-from holdfast.model.contract import Drills
-from holdfast.model.probes import Output, Probe, Watch, WatchSample, command
-from holdfast.wire.base import Wire, WireError
-from holdfast.wire.local import LocalWire
+from holdfast.core.contract.component import Drills
+from holdfast.core.contract.probes import Output, Probe, Watch, WatchSample, command
+from holdfast.core.design.design import Design, make_design
+from holdfast.ssh.connection import Wire, WireError
+from holdfast.ssh.local import LocalWire
 from tests.support.toy_engines import STORE, TOYS, read_store, spec
 
 # Answers from a file, one line for every question: what the machine's engine would say.

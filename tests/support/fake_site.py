@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.drills.clients.shop import ORDERS_PATH
-from holdfast.wire.base import UnansweredError
-from holdfast.wire.http import HttpResponse
+from holdfast.clients.http import HttpResponse
+from holdfast.ssh.connection import UnansweredError
+from holdfast.testing.drills.clients.shop import ORDERS_PATH
 
 
 def answer(status: int, data: Any) -> HttpResponse:

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Sequence
 
-from holdfast.model.probes import Output
-from holdfast.wire.base import WireError, single_chunk
+from holdfast.core.contract.probes import Output
+from holdfast.ssh.connection import WireError, single_chunk
 
 # Whoever says nothing for so long waits for an answer.
 PAUSE_S = 0.01

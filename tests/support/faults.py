@@ -2,9 +2,9 @@
 
 from functools import cache
 
-from holdfast.design.design import Design
-from holdfast.drills.faults.catalogue import faults_of
-from holdfast.model.fault import Fault
+from holdfast.core.contract.hooks.faults import Fault
+from holdfast.core.design.design import Design
+from holdfast.testing.drills.faults.catalogue import faults_of
 from tests.support.cluster_files import build_design
 from tests.support.layouts import LAYOUTS
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from holdfast.design.design import Design
-from holdfast.model.member import Member
-from holdfast.model.parts import File
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import File
+from holdfast.core.design.design import Design
 from tests.support.cluster_files import build_design
 
 TEXT = """\

@@ -6,17 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from holdfast.components.galera.service import facts
-from holdfast.components.galera.service.decision import (
-    READY,
-    RUNS,
-    decide,
-)
-from holdfast.components.galera.service.session import Session
-from holdfast.components.galera.service.state import MemberState
+from holdfast.core.contract.context import Context
+from holdfast.core.contract.member import Member
+from holdfast.engines.database.mariadb.service import facts
+from holdfast.engines.database.mariadb.service.decision import READY, RUNS, decide
+from holdfast.engines.database.mariadb.service.session import Session
+from holdfast.engines.database.mariadb.service.state import MemberState
 from holdfast.host.errors import HostError
-from holdfast.model.component import Context
-from holdfast.model.member import Member
 from tests.support.cluster_files import build_design, cluster_file
 
 ORDER = ("a", "b", "c")

@@ -5,7 +5,8 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from holdfast.drills.check.values import (
+from holdfast.common.verdict import Verdict
+from holdfast.testing.drills.check.values import (
     PRIMARY,
     REPLICA,
     LedgerHistory,
@@ -14,9 +15,8 @@ from holdfast.drills.check.values import (
     RegisterWrite,
     SetRead,
 )
-from holdfast.drills.history import Outcome, Request, RequestKind
-from holdfast.drills.record import CheckResult
-from holdfast.model.verdict import Verdict
+from holdfast.testing.drills.history import Outcome, Request, RequestKind
+from holdfast.testing.drills.record import CheckResult
 
 OK, FAIL, DOUBT = Outcome.OK, Outcome.FAIL, Outcome.INDETERMINATE
 MEMBERS = ("a", "b", "c")

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from holdfast.lab.plan import LabPlan, MachinePlan, Topology
+from holdfast.testing.lab.plan import LabPlan, MachinePlan, Topology
 
 A, B = MachinePlan("a", "10.0.1.11", "198.51.100.11"), MachinePlan("b", "10.0.2.12", "198.51.100.12")
 VIP = "198.51.100.100"

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-from holdfast.components import registry
-from holdfast.design.design import Design, make_design
-from holdfast.model.component import Context
-from holdfast.model.live_import import LiveImport
-from holdfast.model.member import Member
-from holdfast.model.parts import File, Part, Unit
-from holdfast.model.probes import Probe
-from holdfast.model.staging import Staging
+from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.live_import import LiveImport
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import File, Part, Unit
+from holdfast.core.contract.probes import Probe
+from holdfast.core.design.design import Design, make_design
+from holdfast.core.registry import registry
+from holdfast.state.staging_copies import Staging
 from tests.support import project
 from tests.support.cluster_files import build_design
 

@@ -1,6 +1,6 @@
 """A cluster with scheduled patching."""
 
-from holdfast.design.design import Design
+from holdfast.core.design.design import Design
 from tests.support.cluster_files import build_design, cluster_file
 
 

@@ -11,9 +11,9 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from holdfast.model.probes import Call, command
-from holdfast.runner import agent
-from holdfast.runner.onhost.requests import OBSERVE
+from holdfast.core import agent
+from holdfast.core.contract.probes import Call, command
+from holdfast.core.service.requests import OBSERVE
 
 
 def probe_entry(call: Call, timeout_s: float = 30, key: str = "k") -> dict[str, Any]:

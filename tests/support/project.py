@@ -91,7 +91,7 @@ def nodes(path: Path) -> tuple[ast.AST, ...]:
 
 
 def module(path: Path) -> str:
-    """Return the dotted name of a file of ours: ``holdfast.wire.ssh``."""
+    """Return the dotted name of a file of ours: ``holdfast.ssh.client``."""
     parts = path.relative_to(SRC.parent).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 

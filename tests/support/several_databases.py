@@ -2,8 +2,8 @@
 
 from functools import cache
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
+from holdfast.config.parse import parse
+from holdfast.core.design.design import Design, make_design
 
 TEXT = """\
 name: office

@@ -2,7 +2,7 @@
 
 import shutil
 
-from holdfast.model.errors import Exit
+from holdfast.common.errors import Exit
 from tests.support.cli import Desk
 
 KEY = "HOLDFAST_RECOVERY_KEY"

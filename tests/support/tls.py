@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from threading import Thread
 
+from holdfast.core.contract.parts import Certificate
 from holdfast.host import peers
-from holdfast.model.parts import Certificate
-from holdfast.runner import authority
-from holdfast.runner.authority import CertifiedKey
+from holdfast.state import authority
+from holdfast.state.authority import CertifiedKey
 
 
 def accepts(folder: Path, root: CertifiedKey, chain: str) -> bool:

@@ -6,15 +6,15 @@ write-ahead log for backups, and writes a dump each hour instead.
 
 from collections.abc import Mapping
 
-from holdfast.components.injections import expect_output
-from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.contract import Component, Drills, Leading
-from holdfast.model.fault import Evidence, Fault, Injection
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, User, value_mark
-from holdfast.model.probes import Output, Probe, Reading, State, command
-from holdfast.model.spec import Host, Layer, Options, Spec
-from holdfast.model.sql import HttpCheck, SqlDialect, SqlLogin, SqlTerms
-from holdfast.model.terms import KeptFilesTerms
+from holdfast.config.spec import Host, Layer, Options, Spec
+from holdfast.core.contract.component import Component, Drills, Leading
+from holdfast.core.contract.context import Context, Declaration, Offer, Peer
+from holdfast.core.contract.hooks.faults import Evidence, Fault, Injection
+from holdfast.core.contract.kinds import KeptFilesTerms
+from holdfast.core.contract.parts import Directory, Effect, File, Package, Part, Secret, Unit, User, value_mark
+from holdfast.core.contract.probes import Output, Probe, Reading, State, command
+from holdfast.core.contract.sql import HttpCheck, SqlDialect, SqlLogin, SqlTerms
+from holdfast.engines.fault_injections import expect_output
 
 UNIT, PORT, STATUS_PORT = "quill.service", 3306, 3307
 DUMPS = "/var/lib/quill/dumps"

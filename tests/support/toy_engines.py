@@ -3,17 +3,17 @@
 from collections.abc import Mapping
 from ipaddress import IPv4Network
 
-from holdfast.model.component import Context, Declaration, Drain, Need, Offer, Peer
-from holdfast.model.contract import Component, Leading
-from holdfast.model.member import Member
-from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value_mark
-from holdfast.model.probes import Output, Probe, Reading, State, command
-from holdfast.model.promises import Durability, Promises
-from holdfast.model.spec import Host, Layer, Options, Spec
-from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
-from holdfast.model.ssh import Ssh
-from holdfast.model.task import Task, until_role_left
-from holdfast.model.terms import EdgeTerms
+from holdfast.config.options.promises import Durability, Promises
+from holdfast.config.options.ssh import Ssh
+from holdfast.config.spec import Host, Layer, Options, Spec
+from holdfast.core.contract.component import Component, Leading
+from holdfast.core.contract.context import Context, Declaration, Drain, Need, Offer, Peer
+from holdfast.core.contract.kinds import EdgeTerms
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value_mark
+from holdfast.core.contract.probes import Output, Probe, Reading, State, command
+from holdfast.core.contract.sql import HttpCheck, SqlDialect, SqlTerms
+from holdfast.core.contract.task import Task, until_role_left
 
 
 class StoreOptions(Options):

@@ -2,9 +2,9 @@
 
 from functools import cache
 
-from holdfast.design.design import Design
-from holdfast.design.layout import layout_of
-from holdfast.design.transition import Phase, plan_phases
+from holdfast.core.design.design import Design
+from holdfast.core.design.layout import layout_of
+from holdfast.core.host_changes.phases import Phase, plan_phases
 from tests.support.cluster_files import build_design
 
 DATABASE = "database: {}"

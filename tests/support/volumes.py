@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.volumes import FIRST_ID
+from holdfast.config.options.volumes import FIRST_ID
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 # Debian 12's is too old: it maps only one range of IDs, and its `mount` cannot disable symlinks recursively.

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from holdfast.components.watcher.service.settings import DatabaseSettings, DcsSettings, WatcherSettings
+from holdfast.engines.database.watcher.service.settings import DatabaseSettings, DcsSettings, WatcherSettings
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
 DATABASE = DatabaseSettings(

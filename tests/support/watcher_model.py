@@ -20,8 +20,8 @@ from functools import cache
 from json import loads
 from typing import Any, NamedTuple
 
-from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.values import (
+from holdfast.engines.database.watcher.service.protocol import decide
+from holdfast.engines.database.watcher.service.values import (
     Compare,
     Decision,
     Fence,

@@ -5,13 +5,13 @@ import os
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from holdfast.components import registry
-from holdfast.components.wireguard.build import PROGRAM, SETTINGS
-from holdfast.components.wireguard.service import tunnel
+from holdfast.config.spec import Spec
+from holdfast.core.contract.probes import Output
+from holdfast.core.registry import registry
+from holdfast.engines.system.wireguard.build import PROGRAM, SETTINGS
+from holdfast.engines.system.wireguard.service import tunnel
 from holdfast.host import records
-from holdfast.model.probes import Output
-from holdfast.model.rotation import Phase
-from holdfast.model.spec import Spec
+from holdfast.state.rotation import Phase
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Data, Machine
 from tests.support.toy_engines import TOYS, spec

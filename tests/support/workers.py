@@ -1,6 +1,6 @@
 """A cluster file with workers and jobs."""
 
-from holdfast.design.design import Design
+from holdfast.core.design.design import Design
 from tests.support.cluster_files import build_design
 
 TEXT = """\

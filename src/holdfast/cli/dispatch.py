@@ -1,7 +1,7 @@
 """Find and run the commands of the command line, which the code calls *verbs*.
 
-`holdfast lab up` is the function `lab_up`. It is looked up in `lab_up.py` if that module exists, and otherwise in
-`lab.py`. A verb's module is imported on demand, which keeps startup fast.
+`holdfast lab up` is the function `lab_up`. It is in the ``command.py`` beside the ``help.py`` that lists it.
+That module is imported on demand, which keeps startup fast.
 """
 
 import os
@@ -9,22 +9,20 @@ import signal
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, cast
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from holdfast.cli.common import report_error
+from holdfast.cli.aliases import FORMER_COMMANDS, SHORTCUTS
+from holdfast.cli.options import report_error
 from holdfast.cli.ownership import STATE_FOLDER
-from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, VERBS
-from holdfast.model.aliases import FORMER_COMMANDS, SHORTCUTS
-from holdfast.model.errors import KnownError, StoppedError, UsageError
+from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, all_verbs
+from holdfast.common.errors import KnownError, StoppedError, UsageError
 
-PACKAGE = "holdfast.cli"
 # Imported on demand too, because the help does not need it.
-FOLDER_MODULE = "holdfast.runner.folder"
+FOLDER_MODULE = "holdfast.state.folder"
 
 
 def _hide_flag_metavars(params: list[Any]) -> list[Any]:
@@ -36,7 +34,7 @@ def _hide_flag_metavars(params: list[Any]) -> list[Any]:
 
 
 def _in_state_folder(ctx: Any) -> AbstractContextManager[None]:
-    """Return the context in which a verb that takes a cluster file runs; see `runner/folder.py`."""
+    """Return the context in which a verb that takes a cluster file runs; see `state/folder.py`."""
     if file := ctx.params.get("file"):
         folder = Path(os.path.realpath(file)).parent / STATE_FOLDER
         return cast("AbstractContextManager[None]", import_module(FOLDER_MODULE).command_in(folder, ctx.info_name))
@@ -53,7 +51,7 @@ class _Verb(TyperCommand):
 
 
 class VerbGroup(TyperGroup):
-    """The verbs that begin with ``prefix``, such as ``app``. They are listed from `VERBS` and loaded on demand."""
+    """The verbs that begin with ``prefix``, such as ``app``. They are loaded on demand."""
 
     def __init__(self, prefix: str = "", **settings: Any) -> None:
         super().__init__(**settings)
@@ -81,7 +79,7 @@ class VerbGroup(TyperGroup):
         except KeyboardInterrupt:
             # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported. Nothing
             # has been changed by then, so the message for read-only commands (the section `LOOK`) applies.
-            verb = VERBS.get(ctx.invoked_subcommand)
+            verb = all_verbs().get(ctx.invoked_subcommand)
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
@@ -98,7 +96,7 @@ class VerbGroup(TyperGroup):
         return _hide_flag_metavars(super().get_params(ctx))
 
     def list_commands(self, ctx: Any) -> list[str]:
-        """Return the names in the order of `VERBS`."""
+        """Return the names in the order of `all_verbs`."""
         return list(self.commands)
 
 
@@ -109,7 +107,7 @@ def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
     """
     command = load_command(verb_path)
     argument, other_args = _split_first_argument(command, args)
-    if f"{verb_path} {argument}" in VERBS:
+    if f"{verb_path} {argument}" in all_verbs():
         return _find_verb(f"{verb_path} {argument}", other_args)
     return verb_path, command, args
 
@@ -134,7 +132,7 @@ def _split_first_argument(command: Any, args: list[str]) -> tuple[str | None, li
 
 def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
     """Yield a stub with name and summary for each verb directly below ``verb_path``."""
-    for name, verb in VERBS.items():
+    for name, verb in all_verbs().items():
         parent, _, last_word = name.rpartition(" ")
         if parent == verb_path:
             yield TyperCommand(last_word, help=verb.summary, rich_help_panel=None if verb_path else verb.section)
@@ -142,10 +140,10 @@ def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
 
 def load_command(verb_path: str) -> Any:
     """Load a verb: its options from the signature of its function, its help from the function's docstring."""
-    verb, name = VERBS[verb_path], verb_path.rpartition(" ")[2]
+    verb, name = all_verbs()[verb_path], verb_path.rpartition(" ")[2]
     # A verb without examples has no function of its own. It only groups other verbs.
     command = _load_function_as_command(verb_path) if verb.examples else None
-    if not any(other_verb.startswith(f"{verb_path} ") for other_verb in VERBS):
+    if not any(other_verb.startswith(f"{verb_path} ") for other_verb in all_verbs()):
         return command
     return VerbGroup(
         verb_path,
@@ -161,9 +159,8 @@ def load_command(verb_path: str) -> Any:
 
 def _load_function_as_command(verb_path: str) -> Any:
     function_name = verb_path.replace(" ", "_").replace("-", "_")
-    module_name = function_name if find_spec(f"{PACKAGE}.{function_name}") else verb_path.partition(" ")[0]
-    function = getattr(import_module(f"{PACKAGE}.{module_name}"), function_name)
+    function = getattr(import_module(f"{all_verbs()[verb_path].package}.command"), function_name)
     one_command_app = typer.Typer(add_completion=False)
-    epilog = "\n".join(["Examples:", *(f"  {example}" for example in VERBS[verb_path].examples)])
+    epilog = "\n".join(["Examples:", *(f"  {example}" for example in all_verbs()[verb_path].examples)])
     one_command_app.command(verb_path.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
     return typer.main.get_command(one_command_app)

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-# This repeats `runner.vault.FOLDER`, because importing that module would slow down the start of every command.
+# This repeats `state.vault.FOLDER`, because importing that module would slow down the start of every command.
 STATE_FOLDER = ".holdfast"
 
 

@@ -12,11 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Unpack
 
+from holdfast.core.contract.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, polls
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
 # Exists in a lab machine that has no disk image, and so uses whatever file system the lab's computer has.

@@ -10,9 +10,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from holdfast.core.contract.probes import (
+    PROBES_FILE,
+    RETRY_TIMEOUT_FACTOR,
+    Call,
+    Probe,
+    Reading,
+    merge_readings,
+    reading_of,
+)
 from holdfast.host import records
 from holdfast.host.probe_runner import TIMED_OUT, load_function, run_probes
-from holdfast.model.probes import PROBES_FILE, RETRY_TIMEOUT_FACTOR, Call, Probe, Reading, merge_readings, reading_of
 
 
 def collect_readings(probes: Sequence[Mapping[str, Any]], *, scale_timeout: bool = False) -> dict[str, Reading]:

@@ -52,7 +52,7 @@ class Ledger(TypedDict):
     design_version: str
     # The version of Holdfast that made the last change of any kind.
     version: str
-    # The version of this server's copy of the cluster's state; see `Stamp` in `runner/sealing.py`.
+    # The version of this server's copy of the cluster's state; see `Stamp` in `state/sealing.py`.
     state: dict[str, Any]
 
 

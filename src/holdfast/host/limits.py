@@ -1,7 +1,8 @@
 """Track how fast limited resources are used up. This works even in a cluster that collects no metrics.
 
 A resource is a disk, or the range of an auto-incremented database column, called a *key* here. Its *share* is the
-fraction that is used, from 0 to 1. The results are *facts*: named text values that `model/limits.py` interprets.
+fraction that is used, from 0 to 1. The results are *facts*: named text values that `core/contract/hooks/limits.py`
+interprets.
 """
 
 import json
@@ -75,7 +76,7 @@ def estimate_days_left(points: Sequence[tuple[float, float]]) -> int | None:
 def parse_key_shares(rows: Iterable[str]) -> dict[str, float]:
     """Return the used share of each of the fullest keys, by display name.
 
-    Each row is the JSON text ``["key", {"name": …, "share": …}]``; see `components/database_inspection.py`.
+    Each row is the JSON text ``["key", {"name": …, "share": …}]``; see `engines/database/inspection.py`.
     """
     keys = sorted((json.loads(row)[1] for row in rows), key=lambda key: -key["share"])[:MAX_KEYS]
     keys = [key for key in keys if key["share"] >= MIN_KEY_SHARE]

@@ -8,8 +8,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.core.contract.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide_memory
 from holdfast.host import records
-from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide_memory
 
 MEMINFO = Path("/proc/meminfo")
 # The files that may hold a memory limit, each with its conversion factor to bytes. Inside a container, the root of

@@ -2,8 +2,8 @@
 
 A probe is a health check. Its *collector* gathers data on the server, and its *reader* interprets that data.
 
-A probe is given as JSON data with the keys ``key``, ``collect`` (a `Call` of `model/probes.py`) and ``timeout_s``.
-Its answer is the collector's result, or one of these:
+A probe is given as JSON data with the keys ``key``, ``collect`` (a `Call` of `core/contract/probes.py`) and
+``timeout_s``. Its answer is the collector's result, or one of these:
 
 - ``{"error": TEXT}`` if the collector raised OSError or HostError. The reader decides what that means.
 - ``{"exception": TEXT}`` if the collector failed in any other way.

@@ -13,9 +13,9 @@ from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
+from holdfast.common.stored_keys import find_stored_key
 from holdfast.host import files
 from holdfast.host.errors import HostError
-from holdfast.model.stored_keys import find_stored_key
 
 T = TypeVar("T")
 

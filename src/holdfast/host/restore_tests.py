@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from holdfast.common.stored_keys import stored_keys
+from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
 from holdfast.host import commands
 from holdfast.host.errors import HostError
-from holdfast.model.stored_keys import stored_keys
-from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 # Each test is recorded under the name of its repository. If no repository had a backup to test, the failure is
 # recorded under this name instead.

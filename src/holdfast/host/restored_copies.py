@@ -11,9 +11,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
 from holdfast.host import commands, disks
 from holdfast.host.errors import HostError
-from holdfast.model.thresholds import DATA_TIMEOUT_S
 
 # Free space needed beyond the size of the backup, for the WAL or binlog that is replayed.
 SPARE_BYTES = 1 << 30

@@ -2,8 +2,8 @@
 
 import pwd
 
+from holdfast.core.contract.hooks.live_import import Command
 from holdfast.host import commands
-from holdfast.model.live_import import Command
 
 
 class LocalShell:

@@ -7,9 +7,9 @@ as a database, writes a *report* on the state of its data, which the service pas
 import time
 from pathlib import Path
 
+from holdfast.core.contract.hooks.site_state import FRESH_S, REPORTS_FOLDER, VIEW_FILE, Report, SiteView
 from holdfast.host import files, records
 from holdfast.host.errors import HostError
-from holdfast.model.site_state import FRESH_S, REPORTS_FOLDER, VIEW_FILE, Report, SiteView
 
 
 def read_view() -> SiteView:

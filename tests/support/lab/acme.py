@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.lab.computer import run_unchecked
-from holdfast.wire.local import command_environment
+from holdfast.ssh.local import command_environment
+from holdfast.testing.lab.computer import run_unchecked
 from tests.support.lab.alert_receivers import self_signed
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import APP, seconds_until

@@ -20,7 +20,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from holdfast.lab.plan import gateway
+from holdfast.testing.lab.plan import gateway
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.hosting import CLIENT
 from tests.support.lab.mail_service import SENDER, USER, LabMailService

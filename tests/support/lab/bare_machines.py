@@ -8,17 +8,17 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.design.design import make_design
-from holdfast.design.load import load
-from holdfast.drills.faults.injector import Injector
+from holdfast.config.load import load
+from holdfast.core.contract.hooks.faults import HYPERVISOR, Evidence, Injection
+from holdfast.core.contract.probes import Output
+from holdfast.core.design.design import make_design
 from holdfast.host import records
-from holdfast.lab.hypervisor import LabHypervisor
-from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-from holdfast.model.fault import HYPERVISOR, Evidence, Injection
-from holdfast.model.probes import Output
-from holdfast.wire.base import Address, Wire
-from holdfast.wire.local import LocalWire
-from holdfast.wire.ssh import connect
+from holdfast.ssh.client import connect
+from holdfast.ssh.connection import Address, Wire
+from holdfast.ssh.local import LocalWire
+from holdfast.testing.drills.faults.injector import Injector
+from holdfast.testing.lab.hypervisor import LabHypervisor
+from holdfast.testing.lab.lab import Lab, LabPlan, MachinePlan
 from tests.support.project import ROOT
 
 NETWORK = "10.79.203"

@@ -3,10 +3,10 @@
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
+from holdfast.core.contract.parts import Certificate
 from holdfast.host.certificates import LIFETIME
-from holdfast.model.parts import Certificate
-from holdfast.runner import authority
-from holdfast.runner.vault import Vault
+from holdfast.state import authority
+from holdfast.state.vault import Vault
 from tests.support.lab.cluster import LabCluster
 
 RENEW = ("systemctl", "start", "holdfast-certificates.service")
@@ -14,7 +14,7 @@ RENEW = ("systemctl", "start", "holdfast-certificates.service")
 USE = """
 import sys
 sys.path.insert(0, "/usr/local/lib/holdfast/current")
-from holdfast.components.pki.service import renew
+from holdfast.engines.system.pki.service import renew
 print(*renew.renew_all([]), sep="\\n")
 """
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
-from holdfast.wire.http import HttpClient
+from holdfast.clients.http import HttpClient
 from scripts.soak.receipts import (
     CREATE_TABLES,
     NOT_ACKNOWLEDGED,

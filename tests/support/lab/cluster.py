@@ -16,15 +16,15 @@ from typing import Any
 
 import pytest
 
-from holdfast.design.design import Design
-from holdfast.design.load import load
-from holdfast.lab import partitions
-from holdfast.lab.lab import Lab
-from holdfast.lab.processes import machine_directory
-from holdfast.model.warnings import DATA_AT_RISK_CODES
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
-from holdfast.views.symbols import LEADING_ROLES
-from holdfast.workflows.lab import lab_of
+from holdfast.cli.symbols import LEADING_ROLES
+from holdfast.config.load import load
+from holdfast.core.contract.warnings import DATA_AT_RISK_CODES
+from holdfast.core.design.design import Design
+from holdfast.state.vault import FOLDER, LAB_KEY_FILE, Vault
+from holdfast.testing.lab import partitions
+from holdfast.testing.lab.lab import Lab
+from holdfast.testing.lab.processes import machine_directory
+from holdfast.testing.lab.steps import lab_of
 from tests.support.cluster_files import cached_design
 from tests.support.lab.customers import HASTY_S, Customers
 from tests.support.lab.traces import recording_command_lines, traces

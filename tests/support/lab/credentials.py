@@ -3,11 +3,11 @@
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 
-from holdfast.components.restic.build import DATABASES, FILES, SOCKET
-from holdfast.model.member import Member
-from holdfast.model.parts import Part, Unit
-from holdfast.runner import authority
-from holdfast.runner.vault import Vault
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import Part, Unit
+from holdfast.engines.backup.restic.build import DATABASES, FILES, SOCKET
+from holdfast.state import authority
+from holdfast.state.vault import Vault
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 

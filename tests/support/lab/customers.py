@@ -11,13 +11,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.customers import CustomerLoad
-from holdfast.drills.clients.shop import Orders
-from holdfast.drills.history import History, Outcome, RequestKind, requests_of_kind
-from holdfast.drills.priority import raise_priority
-from holdfast.drills.statistics import Gap, is_steady, longest_gap, success_times
-from holdfast.wire.http import HttpClient
+from holdfast.clients.http import HttpClient
+from holdfast.testing.drills.clients.base import CustomerPace, LoadPace
+from holdfast.testing.drills.clients.customers import CustomerLoad
+from holdfast.testing.drills.clients.shop import Orders
+from holdfast.testing.drills.history import History, Outcome, RequestKind, requests_of_kind
+from holdfast.testing.drills.priority import raise_priority
+from holdfast.testing.drills.statistics import Gap, is_steady, longest_gap, success_times
 from tests.support.cpu_steal import LateError, LossError
 
 T = TypeVar("T")

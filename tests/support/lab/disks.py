@@ -9,8 +9,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from holdfast.runner.sealing import unseal
-from holdfast.runner.vault import Vault
+from holdfast.state.sealing import unseal
+from holdfast.state.vault import Vault
 from scripts.soak.receipts import summarize_names
 from tests.support.lab import inventory
 from tests.support.lab.cluster import LabCluster

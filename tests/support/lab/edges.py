@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from holdfast.design.design import make_design
-from holdfast.design.load import load
-from holdfast.lab.computer import run_unchecked
-from holdfast.lab.lab import Lab
-from holdfast.workflows.lab import new_lab
+from holdfast.config.load import load
+from holdfast.core.design.design import make_design
+from holdfast.testing.lab.computer import run_unchecked
+from holdfast.testing.lab.lab import Lab
+from holdfast.testing.lab.steps import new_lab
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.traces import traces
 from tests.support.project import ROOT

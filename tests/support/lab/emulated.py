@@ -14,11 +14,11 @@ from pathlib import Path
 
 import asyncssh
 
-from holdfast.lab import guest, image, network
-from holdfast.lab.computer import find_program, isolated_argv, run
-from holdfast.lab.plan import LabPlan, MachinePlan, bridge_name, gateway, prefix_length
-from holdfast.model.debian import STABLE
-from holdfast.wire.local import command_environment
+from holdfast.common.debian import STABLE
+from holdfast.ssh.local import command_environment
+from holdfast.testing.lab import guest, image, network
+from holdfast.testing.lab.computer import find_program, isolated_argv, run
+from holdfast.testing.lab.plan import LabPlan, MachinePlan, bridge_name, gateway, prefix_length
 
 KERNEL = "linux-image-cloud-amd64"
 PROGRAMS = {"qemu-system-x86_64": "qemu-system-x86", "debugfs": "e2fsprogs"}

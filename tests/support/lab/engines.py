@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
+from holdfast.core.contract.warnings import Code
 from holdfast.host.waiting import wait_until
-from holdfast.model.warnings import Code
 from tests.support.databases import ENGINES
 from tests.support.lab.cluster import LabCluster, made_healthy, own_cluster
 

@@ -4,9 +4,9 @@ import json
 import time
 from datetime import UTC, datetime, timedelta
 
-from holdfast.components.prometheus.alert_commands import CURL_WITH_CERTIFICATE
-from holdfast.components.prometheus.build import TSDB
-from holdfast.components.victorialogs.service.upkeep import INSERT_PATH
+from holdfast.engines.logs.victorialogs.service.upkeep import INSERT_PATH
+from holdfast.engines.metrics.prometheus.alert_commands import CURL_WITH_CERTIFICATE
+from holdfast.engines.metrics.prometheus.build import TSDB
 from tests.support.lab.cluster import LabCluster
 
 CURL = ("curl", "--config", "/etc/victorialogs/curl")

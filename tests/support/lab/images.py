@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.components.app.spec import app_name
-from holdfast.model.folders import first_container_id
-from holdfast.model.volumes import container_root_prefix
-from holdfast.runner.onhost.image_build import STORES
+from holdfast.config.options.folders import first_container_id
+from holdfast.config.options.volumes import container_root_prefix
+from holdfast.core.service.image_build import STORES
+from holdfast.engines.app.spec import app_name
 from tests.support.lab.alert_receivers import self_signed
 from tests.support.lab.cluster import LabCluster
 

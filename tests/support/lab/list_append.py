@@ -10,19 +10,19 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from holdfast.drills.check.ledger import check_ledger
-from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
-from holdfast.drills.clients.base import LoadPace
-from holdfast.drills.clients.endpoints import sql_endpoints
-from holdfast.drills.clients.sessions import Result
-from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, create_tables, read_all_members
-from holdfast.drills.connections import HostConnections
-from holdfast.drills.history import Outcome, RequestKind
-from holdfast.model.verdict import Verdict
-from holdfast.runner import authority
-from holdfast.wire.base import RefusedError
-from holdfast.wire.sql import SqlSession
-from holdfast.workflows.clusters import cluster_of
+from holdfast.clients.sql import SqlSession
+from holdfast.common.verdict import Verdict
+from holdfast.core.opening import cluster_of
+from holdfast.ssh.connection import RefusedError
+from holdfast.state import authority
+from holdfast.testing.drills.check.values import PRIMARY, LedgerHistory, SetRead
+from holdfast.testing.drills.check.writes import check_ledger
+from holdfast.testing.drills.clients.base import LoadPace
+from holdfast.testing.drills.clients.endpoints import sql_endpoints
+from holdfast.testing.drills.clients.sessions import Result
+from holdfast.testing.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, create_tables, read_all_members
+from holdfast.testing.drills.connections import HostConnections
+from holdfast.testing.drills.history import Outcome, RequestKind
 from tests.support.lab.cluster import LabCluster
 
 # How a row is changed: in one statement, or by reading it and writing it back, without or with a lock.

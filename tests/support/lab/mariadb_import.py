@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 
-from holdfast.components.galera.service.following import GaleraFollower
+from holdfast.core.contract.hooks.live_import import Command, Examination, Fence, FollowJob
+from holdfast.engines.database.mariadb.service.following import GaleraFollower
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import retry_call, wait_until
-from holdfast.model.live_import import Command, Examination, Fence, FollowJob
 from tests.support.lab.mariadb_servers import APP_PASSWORD, Server
 
 SITE = (

@@ -15,12 +15,12 @@ from typing import Any
 
 import pymysql  # type: ignore[import-untyped]
 
-from holdfast.components.galera.service.accounts import account_statements
-from holdfast.components.galera.service.session import Session, connection_options
+from holdfast.core.contract.hooks.live_import import Command
+from holdfast.engines.database.mariadb.service.accounts import account_statements
+from holdfast.engines.database.mariadb.service.session import Session, connection_options
 from holdfast.host import commands
-from holdfast.lab.image import ensure_image, lowerdir
-from holdfast.lab.plan import LabPlan
-from holdfast.model.live_import import Command
+from holdfast.testing.lab.image import ensure_image, lowerdir
+from holdfast.testing.lab.plan import LabPlan
 from tests.support.lab.old_server import plan_old_server
 from tests.support.project import ROOT
 
@@ -161,7 +161,7 @@ def old_mysql(folder: Path, installation: Path) -> Iterator[Server]:
 
 def _member_settings(name: str, number: int, group_ports: Sequence[int]) -> str:
     """Return the option files of a real cluster, changed for loopback, and without TLS."""
-    folder = ROOT / "src/holdfast/components/galera/golden/etc/mysql/mariadb.conf.d"
+    folder = ROOT / "src/holdfast/engines/database/mariadb/golden/etc/mysql/mariadb.conf.d"
     lines = "".join(path.read_text() for path in sorted(folder.iterdir())).splitlines()
     omitted = ("ssl_", "require_secure", "init_file", "[sst]", "cpat", "encrypt", "tca", "tcert", "tkey", "user")
     provider_options = (

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.drills.statistics import round_up
+from holdfast.testing.drills.statistics import round_up
 from tests.support.cpu_steal import PATIENCE, SLOW, UNJUDGED, slowness
 
 Figure = tuple[str, str, str]

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from holdfast.lab.computer import run
-from holdfast.lab.plan import table_name
+from holdfast.testing.lab.computer import run
+from holdfast.testing.lab.plan import table_name
 from tests.support.lab.cluster import LabCluster
 
 # A lab rejects and translates only the connections that the kernel tracks. Its own table is reloaded whenever a

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import holdfast
-from holdfast.runner.operation import NO_BACKUPS
+from holdfast.core.operation import NO_BACKUPS
 from scripts.soak.plan import Disturbance, Kind
 from tests.support.lab.soak_files import PLAIN, PROGRAM, ROUTED, SoakFile
 
@@ -71,14 +71,14 @@ BUGS = (
         "After a power cut, the uploads of the last half minute could be empty.",
         (
             Edit(
-                "components/gluster/service/volume.py",
+                "engines/files/gluster/service/volume.py",
                 "    durability.make_synchronous(read_settings().brick_path)\n",
             ),
             Edit(
-                "components/gluster/service/volume.py",
+                "engines/files/gluster/service/volume.py",
                 " and not durability.needs_attribute(read_settings().brick_path)",
             ),
-            Edit("components/gluster/service/status.py", '"synchronous": not durability.needs_attribute(brick),'),
+            Edit("engines/files/gluster/service/status.py", '"synchronous": not durability.needs_attribute(brick),'),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres files"),
         seed=22,
@@ -90,10 +90,10 @@ BUGS = (
         "unflushed-release",
         "A power cut just after a release could leave all its files empty.",
         (
-            Edit("runner/onhost/unpack.py", "    files.flush(new_dir)\n"),
+            Edit("core/service/unpack.py", "    files.flush(new_dir)\n"),
             Edit("host/files.py", "        else:\n            _flush_file_system(folder_fd)\n"),
-            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n    return {}", "return {}"),
-            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n        if result.", "if result."),
+            Edit("core/service/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n    return {}", "return {}"),
+            Edit("core/service/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n        if result.", "if result."),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=24,
@@ -104,7 +104,7 @@ BUGS = (
     OldBug(
         "double-rollback",
         "An interrupted `release rollback`, given again, went back two releases.",
-        (Edit("workflows/release.py", "releases.history_before_rollback(layer)", "releases.history(layer)"),),
+        (Edit("features/release/steps.py", "releases.history_before_rollback(layer)", "releases.history(layer)"),),
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=16059,
         steps=(Kind.ROLLBACK, Kind.ROLLBACK),
@@ -115,7 +115,7 @@ BUGS = (
     OldBug(
         "lost-host-names",
         "Where cloud-init writes `/etc/hosts`, a reboot took the cluster's names away.",
-        (Edit("components/base/build.py", ', *running_unit("holdfast-hosts.service", unit)'),),
+        (Edit("engines/system/base/build.py", ', *running_unit("holdfast-hosts.service", unit)'),),
         SoakFile(ROUTED, 1, PROGRAM, "postgres"),
         seed=22,
         steps=(Kind.POWER_CUT,),
@@ -127,12 +127,12 @@ BUGS = (
         "A restore of Galera lacked the last half minute before the chosen moment.",
         (
             Edit(
-                "components/galera/service/restore.py",
+                "engines/database/mariadb/service/restore.py",
                 "archive_binlogs(facts, job.old_history, relist=True)\n    catalog,",
                 "pass\n    catalog,",
             ),
             Edit(
-                "workflows/restore.py",
+                "features/restore/steps.py",
                 "backups(thorough=True)",
                 "backups(thorough=options.as_copy or bool(options.table))",
             ),
@@ -149,7 +149,7 @@ BUGS = (
         "A restore of Galera failed for a layer with a name of its own.",
         (
             Edit(
-                "components/galera/archive.py",
+                "engines/database/mariadb/archive.py",
                 "BackupListing(\n        database,",
                 'BackupListing(\n        "galera",',
             ),
@@ -164,8 +164,12 @@ BUGS = (
         "lowered-limit",
         "PostgreSQL's `max_connections` and similar limits could not be lowered with two sites.",
         (
-            Edit("components/postgres/service/dynamic_config.py", 'STANDBY_KEY in api.request("/config")', "False"),
-            Edit("runner/converge.py", ", gate.recovering_members"),
+            Edit(
+                "engines/database/postgres/service/dynamic_config.py",
+                'STANDBY_KEY in api.request("/config")',
+                "False",
+            ),
+            Edit("core/apply/converge.py", ", gate.recovering_members"),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres sites"),
         seed=2,
@@ -176,7 +180,7 @@ BUGS = (
     OldBug(
         "empty-master-info",
         "A member that lost its power just after it had begun to follow the other site never started again.",
-        (Edit("components/galera/service/run.py", "    reset_replication(DATA)\n"),),
+        (Edit("engines/database/mariadb/service/run.py", "    reset_replication(DATA)\n"),),
         SoakFile(PLAIN, 1, PROGRAM, "galera sites"),
         seed=24,
         steps=(Kind.SITE_SWITCH, Kind.POWER_CUT, Kind.SITE_SWITCH),
@@ -188,7 +192,7 @@ BUGS = (
         "The preflight refused to replace a dead leader: it took the cluster's own fence for a firewall.",
         (
             Edit(
-                "runner/preflight/examine.py",
+                "core/preflight/examine.py",
                 '            if f"{target.address}:{target.port}" not in identities[source].fenced_endpoints\n',
             ),
         ),
@@ -201,7 +205,7 @@ BUGS = (
     OldBug(
         "etcd-firewall",
         "A member of etcd on a host without PostgreSQL could not be replaced.",
-        (Edit("components/etcd/build.py", ' Peer(CLIENT_PORT, "joining and leaving")'),),
+        (Edit("engines/database/etcd/build.py", ' Peer(CLIENT_PORT, "joining and leaving")'),),
         SoakFile(PLAIN, 3, PROGRAM, "galera"),
         seed=20,
         steps=(Kind.REPLACE_HOST,),

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 from benchmarks.sizes.cluster import DISK_GB
 
-from holdfast.lab import machine
-from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-from holdfast.lab.processes import machine_directory
-from holdfast.model.debian import Debian
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
-from holdfast.workflows.lab import lab_of
+from holdfast.common.debian import Debian
+from holdfast.state.vault import FOLDER, LAB_KEY_FILE
+from holdfast.testing.lab import machine
+from holdfast.testing.lab.lab import Lab, LabPlan, MachinePlan
+from holdfast.testing.lab.processes import machine_directory
+from holdfast.testing.lab.steps import lab_of
 from tests.support.lab.cluster import KEPT_LAB, LabCluster
 
 # One image serves all tests. It starts none of these services.

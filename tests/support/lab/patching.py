@@ -3,8 +3,8 @@
 import time
 import zlib
 
-from holdfast.audit.lists import EXPLOITED_FILE
-from holdfast.model.debian import STABLE
+from holdfast.common.debian import STABLE
+from holdfast.features.audit.lists import EXPLOITED_FILE
 from tests.support.lab.cluster import LabCluster
 
 RUN_S, GAP_S = 1200.0, 3.0

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.postgres.service.following import PostgresFollower
+from holdfast.core.contract.hooks.live_import import Command, Examination, Fence, FollowJob
+from holdfast.engines.database.postgres.service.following import PostgresFollower
 from holdfast.host import commands
 from holdfast.host.shells import LocalShell
 from holdfast.host.waiting import wait_until
-from holdfast.lab.computer import IMAGES
-from holdfast.lab.image import METADATA_FILE, lowerdir
-from holdfast.model.live_import import Command, Examination, Fence, FollowJob
+from holdfast.testing.lab.computer import IMAGES
+from holdfast.testing.lab.image import METADATA_FILE, lowerdir
 
 CACHE = Path(os.environ.get("HOLDFAST_POSTGRES_CACHE", "/var/cache/holdfast-tests"))
 COMMON_SETTINGS = ("listen_addresses=127.0.0.1", "shared_buffers=32MB", "fsync=off")

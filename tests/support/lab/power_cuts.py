@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.runner.runs import runs_folder
+from holdfast.state.history import runs_folder
 from scripts.soak.receipts import Rewind
 from tests.support.lab.checkout import TILLS, Till
 from tests.support.lab.cluster import LabCluster, short

@@ -9,7 +9,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from holdfast.model.debian import STABLE
+from holdfast.common.debian import STABLE
 from tests.support.lab.images import serving
 from tests.support.project import ROOT
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.lab.plan import Topology
-from holdfast.lab.topology import ENDPOINT
+from holdfast.testing.lab.plan import Topology
+from holdfast.testing.lab.topology import ENDPOINT
 from tests.support.lab.cluster import CLI, IGNORED, LabCluster
 from tests.support.lab.traces import traces
 from tests.support.project import ROOT

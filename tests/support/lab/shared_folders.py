@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from holdfast.components.gluster.build import UPKEEP_NAME
+from holdfast.engines.files.gluster.build import UPKEEP_NAME
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 

@@ -2,9 +2,9 @@
 
 from typing import NamedTuple
 
-from holdfast.components.wireguard.build import PROGRAM
-from holdfast.model.component import TUNNEL_INTERFACE
-from holdfast.model.site_state import IN_CHARGE, TERM_FILE
+from holdfast.core.contract.context import TUNNEL_INTERFACE
+from holdfast.core.contract.hooks.site_state import IN_CHARGE, TERM_FILE
+from holdfast.engines.system.wireguard.build import PROGRAM
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.engines import GALERA, POSTGRES, Database
 from tests.support.lab.host_changes import assert_cleared

@@ -4,7 +4,7 @@ import re
 import time
 from datetime import UTC, datetime
 
-from holdfast.drills.history import RequestKind, requests_of_kind
+from holdfast.testing.drills.history import RequestKind, requests_of_kind
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.customers import Customers
 from tests.support.lab.measurements import Measured

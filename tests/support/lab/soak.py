@@ -8,8 +8,8 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from tempfile import mkdtemp
 
-from holdfast.lab.plan import gateway
-from holdfast.lab.topology import OUTSIDE_ADDRESS
+from holdfast.testing.lab.plan import gateway
+from holdfast.testing.lab.topology import OUTSIDE_ADDRESS
 from scripts.soak.cluster_file import TILL_SOURCE, with_tills
 from scripts.soak.operator import Operator
 from scripts.soak.till_source import write_source

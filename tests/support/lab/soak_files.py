@@ -4,10 +4,10 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from holdfast.design.planning.first_file import spec_of
-from holdfast.lab.plan import Topology
-from holdfast.lab.topology import ENDPOINT
-from holdfast.model.spec import LAB_COPY_HEADING, Spec
+from holdfast.config.spec import LAB_COPY_HEADING, Spec
+from holdfast.features.init.planning.first_file import spec_of
+from holdfast.testing.lab.plan import Topology
+from holdfast.testing.lab.topology import ENDPOINT
 from scripts.soak.features import Runtime
 from scripts.soak.till_source import till_options
 

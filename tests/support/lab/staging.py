@@ -6,7 +6,7 @@ from base64 import b64encode
 from contextlib import closing
 from http.client import HTTPSConnection
 
-from holdfast.runner.vault import Vault
+from holdfast.state.vault import Vault
 from tests.support.lab.cluster import LabCluster
 
 LEFT = """

@@ -7,13 +7,20 @@ from pathlib import Path
 
 from benchmarks.processes import sampling_processes
 
-from holdfast.lab import namespaces, processes
-from holdfast.lab.api import server
-from holdfast.lab.computer import LABS
-from holdfast.lab.disk import images_in_use
-from holdfast.lab.lab import Lab
-from holdfast.lab.plan import bridge_name, delayed_link_name, link_name, relay_link_name, router_name, table_name
-from holdfast.lab.slow_link import relay_pids
+from holdfast.testing.lab import namespaces, processes
+from holdfast.testing.lab.api import server
+from holdfast.testing.lab.computer import LABS
+from holdfast.testing.lab.disk import images_in_use
+from holdfast.testing.lab.lab import Lab
+from holdfast.testing.lab.plan import (
+    bridge_name,
+    delayed_link_name,
+    link_name,
+    relay_link_name,
+    router_name,
+    table_name,
+)
+from holdfast.testing.lab.slow_link import relay_pids
 
 
 def traces(lab: Lab) -> list[str]:

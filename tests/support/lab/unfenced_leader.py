@@ -14,15 +14,15 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from holdfast.drills.check.ledger import check_ledger
-from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
-from holdfast.drills.check.verdict import overall_verdict
-from holdfast.drills.faults.catalogue import faults_of
-from holdfast.drills.history import Outcome
-from holdfast.drills.record import CheckResult
-from holdfast.model.fault import Injection, Targets
-from holdfast.model.probes import Output
-from holdfast.model.verdict import Verdict
+from holdfast.common.verdict import Verdict
+from holdfast.core.contract.hooks.faults import Injection, Targets
+from holdfast.core.contract.probes import Output
+from holdfast.testing.drills.check.values import PRIMARY, LedgerHistory, SetRead
+from holdfast.testing.drills.check.verdict import overall_verdict
+from holdfast.testing.drills.check.writes import check_ledger
+from holdfast.testing.drills.faults.catalogue import faults_of
+from holdfast.testing.drills.history import Outcome
+from holdfast.testing.drills.record import CheckResult
 from tests.support.histories import write
 from tests.support.lab.cluster import LabCluster
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from urllib.request import urlopen
 from uuid import uuid4
 
-from holdfast.drills.history import RequestKind, requests_of_kind
+from holdfast.testing.drills.history import RequestKind, requests_of_kind
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.customers import Customers
 from tests.support.lab.edges import seconds_until

@@ -1,0 +1,1 @@
+"""Markdown, HTML and SVG for reports and documents."""

@@ -1,0 +1,1 @@
+"""Clients for HTTP, SQL and caches that run on the operator's computer."""

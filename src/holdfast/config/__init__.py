@@ -1,0 +1,1 @@
+"""From ``cluster.yaml`` to a `Spec`: reading, defaults, the schema."""

@@ -1,0 +1,76 @@
+"""The options that name an application's data on disk: its folders, and the volumes of its image."""
+
+from typing import Literal
+
+from pydantic import Field
+
+from holdfast.config.fields import DataFolders, ImagePath, LocalFolders, Section
+
+
+class DataFolderOptions(Section):
+    """A part of `ApplicationOptions`. `folders.py` says where the data is stored."""
+
+    files: DataFolders = ()
+    local: LocalFolders = ()
+    public: tuple[str, ...] = Field(
+        default=(),
+        description="Entries of `files` or `writable` in a PHP site's document root that visitors may read. "
+        "The others are closed, except the usual folders for uploads, such as `uploads` and `wp-content/uploads`.",
+    )
+    keep_newer_files: bool = Field(
+        default=False,
+        description="When a folder becomes shared, two hosts may have different files of the same name. `apply` then "
+        "stops. If this is true, it shares the newer one; the other stays on its host, in `NAME.before-sharing`.",
+    )
+    local_sessions: bool = Field(
+        default=False,
+        description="Allows a PHP site on several hosts without a cache. Each host then has its own sessions, so "
+        "visitors lose any login or cart that is kept in one.",
+    )
+    allow_shared_sqlite: bool = Field(
+        default=False,
+        description="Allows SQLite databases in shared folders. **One that is written to may be damaged, and so may "
+        "its backups.** It is safe for files that nobody changes, such as uploaded documents.",
+    )
+    exclude: tuple[str, ...] = Field(
+        default=(),
+        description="Files and folders in `source` that stay out of releases: [.env, '*.sqlite3', /media]. A pattern "
+        "with a / is a path from the top of the source. Others match a name in any folder.",
+    )
+    include: tuple[str, ...] = Field(
+        default=(),
+        description="Files and folders in `source` that go into releases although git ignores them: "
+        "[/vendor, /dist]. The patterns are those of `exclude`, which wins.",
+    )
+    volumes: dict[ImagePath, Literal["shared", "local", "temporary"]] = Field(
+        default_factory=dict,
+        description="The container's data folders and their kinds: {/data: shared}. A `shared` folder is the same on "
+        "all hosts, and needs a layer with `kind: files`. A `local` folder is separate on each host. Both kinds are "
+        "backed up. A `temporary` folder is erased at every restart. Each VOLUME of the image must be named here.",
+    )
+
+    @property
+    def kept_volumes(self) -> tuple[str, ...]:
+        """The paths of the volumes that are not temporary, sorted."""
+        return tuple(sorted(path for path, kind in self.volumes.items() if kind != "temporary"))
+
+    @property
+    def kept_folders(self) -> tuple[str, ...]:
+        """The folders that are backed up, imported and exported: those in ``files`` and in `kept_volumes`."""
+        return (*self.files, *self.kept_volumes)
+
+    @property
+    def mount_points(self) -> tuple[str, ...]:
+        """The paths in a container at which a volume or a file is mounted."""
+        return tuple(self.volumes)
+
+    @property
+    def shareable_folders(self) -> tuple[str, ...]:
+        """The entries of `kept_folders` that all hosts share if there is a layer of kind ``files``."""
+        folders = (folder for folder in self.files if folder not in (*self.local, "."))
+        return (*folders, *(path for path in self.kept_volumes if self.volumes[path] == "shared"))
+
+    @property
+    def closes_files_within_s(self) -> float:
+        """How long the application may keep writing to open files in shared folders after a switch between sites."""
+        return 0.0

@@ -1,0 +1,1 @@
+"""The path of ``plan``, ``apply`` and ``status``. It imports no feature and no engine."""

@@ -1,0 +1,1 @@
+"""What every engine fills in and uses: its component, parts, probes, templates and programs."""

@@ -1,0 +1,1 @@
+"""The types of an engine's optional hooks, such as backups, dumps, faults and alerts."""

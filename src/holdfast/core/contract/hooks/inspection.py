@@ -1,0 +1,85 @@
+"""Inspections: the measurements that `holdfast diagnose` takes on one member (a component on a host).
+
+Like a health probe, an inspection collects data on the member's host, and has a pure function that interprets the
+data. Unlike a probe, it runs only on demand, and it looks for causes of slow or failed requests.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import IntEnum
+
+from holdfast.core.contract.probes import Answer, Call
+
+
+class Stage(IntEnum):
+    """A stage on the path of a request. Trouble at a later stage usually shows at the earlier ones too."""
+
+    EDGE = 0
+    APPLICATION = 1
+    ROUTER = 2
+    DATABASE = 3
+    CACHE = 4
+    FILES = 5
+    # A service outside the cluster, such as an API or a mail service.
+    OUTSIDE = 6
+    HOST = 7
+
+
+class Strength(IntEnum):
+    """How strong the evidence is that a `Suspect` causes failed or slow requests."""
+
+    # Unusual, but it also occurs while all is well: a long transaction that blocks nobody, a weakened setting.
+    WEAK = 0
+    # A resource is exhausted, or work is queueing. That may be the effect of something else.
+    SATURATED = 1
+    # Work is blocked or refused right now, and the measurement shows the cause.
+    DECISIVE = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Suspect:
+    """A possible cause of failed or slow requests. Its texts report current measurements only, and no guesses.
+
+    - ``summary``: one sentence of at most about 110 characters that names the host, such as "session 812 of user shop
+      on b has been idle in a transaction for 41 s and blocks 7 others".
+    - ``evidence``: up to three further lines. Values in SQL statements are masked (`activity.redact_statement`).
+    - ``next_command``: a command with which the operator can get details, or fix the problem.
+    - ``age_s``: for how long the condition has lasted; None if that is not known.
+    - ``stage``: where the trouble lies, if that is not the stage of the inspection.
+    """
+
+    strength: Strength
+    summary: str
+    evidence: tuple[str, ...] = ()
+    next_command: str = ""
+    age_s: float | None = None
+    stage: Stage | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """The result of an inspection. A member that is merely busy has no ``suspects``.
+
+    ``figures`` are up to three short measurements, such as "12 of 500 connections", the most important one first. The
+    figures of all members of a layer are printed on one line. To keep that line short, a member that serves no
+    requests, such as an idle replica, reports none.
+    """
+
+    figures: tuple[str, ...] = ()
+    suspects: tuple[Suspect, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Inspection:
+    """A measurement of one member's load and errors.
+
+    - ``collect``: runs as root on the member's host, under the rules for `Probe.collect`.
+      It should end within a second, including any pause between two samples of a counter.
+    - ``read``: interprets the collector's JSON data. It is not called if the collector failed or timed out; the
+      diagnosis then says so. It may raise ValueError, KeyError, IndexError or TypeError for unreadable data.
+    """
+
+    stage: Stage
+    collect: Call
+    read: Callable[[Answer], Observation]
+    timeout_s: float = 8.0

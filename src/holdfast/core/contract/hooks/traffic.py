@@ -1,0 +1,209 @@
+"""Statistics of an application's requests, and the failures or slowness (*trouble*) that they show.
+
+Requests are counted in buckets by their age. Older buckets cover longer periods, so that a few dozen buckets can date
+the start (*onset*) of trouble whether it was seconds or hours ago. `core/status/traffic_analysis.py` evaluates the
+buckets.
+
+The web console imports this module on servers, so it uses only the standard library.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any
+
+# The boundaries of the buckets, in seconds before now: steps of 2 s at first, then of 12 %, up to six hours.
+AGES_S = (*range(0, 20, 2), *(round(20 * 1.12**step) for step in range(63)))
+# A request counts as abandoned if its client waited this long. An earlier disconnect is probably just a new click.
+ABANDONED_AFTER_S = 1.0
+# The status that the edge logs if the client has closed the connection before the response.
+CLIENT_CLOSED = 499
+# The minimum durations for three degrees of slowness.
+SLUGGISH_S, SLOW_S, VERY_SLOW_S = 0.2, 0.6, 2.0
+# An application is failing if at least this share, and this number, of its present requests get no proper answer.
+FAILING_SHARE, FAILING_COUNT = 0.05, 5
+# `Trouble.describe` mentions the time since the last affected request if it is at least this long.
+_NOTABLE_PAUSE_S = 12
+
+
+class Outcome(StrEnum):
+    """The ways in which a request can go wrong, the worst first. Each value completes a phrase like "5 % …"."""
+
+    FAILED = "fail"
+    ABANDONED = "hang until the client gives up"
+    REFUSED = "are refused"
+    REDIRECTED = "are redirected"
+    VERY_SLOW = f"take over {VERY_SLOW_S:g} s"
+    SLOW = f"take over {SLOW_S:g} s"
+    SLUGGISH = f"take over {SLUGGISH_S:g} s"
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the customer got no proper answer. The other outcomes are trouble only if they are unusual."""
+        return self in (Outcome.FAILED, Outcome.ABANDONED)
+
+
+def classify_request(status: int, duration_s: float) -> tuple[Outcome, ...]:
+    """Return what went wrong with a request; nothing for a good one."""
+    if status == CLIENT_CLOSED:
+        return (Outcome.ABANDONED,) if duration_s >= ABANDONED_AFTER_S else ()
+    if status >= 400:
+        # 501 and 505 do not count as server errors: any client can cause them with an unknown method or HTTP version.
+        is_server_error = status >= 500 and status not in (501, 505)
+        return (Outcome.FAILED if is_server_error else Outcome.REFUSED,)
+    if status in (301, 302, 307, 308):
+        return (Outcome.REDIRECTED,)
+    limits = ((Outcome.VERY_SLOW, VERY_SLOW_S), (Outcome.SLOW, SLOW_S), (Outcome.SLUGGISH, SLUGGISH_S))
+    return tuple(outcome for outcome, limit_s in limits if duration_s >= limit_s)
+
+
+@dataclass(slots=True)
+class Bucket:
+    """The requests of one application that ended between two neighbouring `AGES_S`.
+
+    ``counts`` has the following keys. The counts are estimates if only a sample of the log was read.
+
+    - "requests", and the name of each `Outcome`, such as "FAILED".
+    - "GROUP VALUE", such as "ms 200". The groups are "ms" (the rounded duration) and "client".
+    - "OUTCOME.GROUP VALUE", such as "FAILED.status 502". The groups are "status", "path", "server", "client"
+      and "ms".
+    """
+
+    newest_s: float
+    oldest_s: float
+    counts: Counter[str] = field(default_factory=Counter)
+
+
+def merge_buckets(sources: Iterable[Mapping[str, Mapping[str, int]]]) -> list[Bucket]:
+    """Return all buckets, the newest first. Each source, such as an edge host, has counts by the bucket's index."""
+    buckets = [Bucket(AGES_S[index], AGES_S[index + 1]) for index in range(len(AGES_S) - 1)]
+    for source in sources:
+        for index, counts in source.items():
+            buckets[int(index)].counts.update(counts)
+    return buckets
+
+
+@dataclass(frozen=True, slots=True)
+class Trouble:
+    """An outcome that is unusually frequent now.
+
+    - ``onset_age_s``: how long ago the first affected request began. ``count`` requests were affected since.
+    - ``share``: their share of the present requests. ``usual_share`` is None if no earlier requests are known.
+    - ``statuses``, ``paths``, ``servers``: the most frequent ones among the affected requests, at most three.
+    - ``quiet_s``: the time since the last affected request. With few requests, the trouble may not be over yet.
+    - ``only_client``: the address of the only affected client, such as a scanner, if other clients are served.
+    """
+
+    outcome: Outcome
+    onset_age_s: float
+    count: int
+    share: float
+    usual_share: float | None
+    statuses: tuple[str, ...] = ()
+    paths: tuple[str, ...] = ()
+    servers: tuple[str, ...] = ()
+    quiet_s: float = 0.0
+    only_client: str = ""
+
+    @property
+    def importance(self) -> float:
+        """A number for sorting troubles: the increase of the affected share. Failures count five times."""
+        if self.only_client:
+            return 0.0
+        # If the usual share is unknown, assume that only a tenth of the present share is new.
+        increase = self.share / 10 if self.usual_share is None else self.share - self.usual_share
+        return increase * (5 if self.outcome.is_failure else 1)
+
+    def describe(self) -> str:
+        """Return a phrase such as "40 % fail with 500 (before: 0 %)"."""
+        has_status = self.statuses and self.outcome in (Outcome.FAILED, Outcome.REFUSED)
+        statuses = f" with {', '.join(self.statuses)}" if has_status else ""
+        before = "" if self.usual_share is None else f" (before: {format_share(self.usual_share)})"
+        client = f", all from {self.only_client}" if self.only_client else ""
+        pause = f", though none in the last {self.quiet_s:.0f} s," if self.quiet_s >= _NOTABLE_PAUSE_S else ""
+        return f"{format_share(self.share)} {self.outcome.value}{statuses}{before}{client}{pause}"
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """An application's requests now and before. Rates are per second; a value that is not known is None.
+
+    - ``at_s``: the Unix time of the measurement.
+    - ``new_client``: the address of a client that has begun to send many requests, and its share of all requests.
+    - ``is_unreachable``: whether the requests have stopped, and the operator's computer cannot connect either.
+    """
+
+    application: str
+    at_s: float
+    rate: float
+    usual_rate: float | None
+    median_ms: int | None
+    usual_median_ms: int | None
+    troubles: tuple[Trouble, ...] = ()
+    new_client: tuple[str, float] | None = None
+    is_unreachable: bool = False
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether a significant share of the requests gets no proper answer now."""
+        failures = [trouble for trouble in self.shared_troubles if trouble.outcome.is_failure]
+        share, count = sum(trouble.share for trouble in failures), sum(trouble.count for trouble in failures)
+        return share >= FAILING_SHARE and count >= FAILING_COUNT
+
+    @property
+    def shared_troubles(self) -> tuple[Trouble, ...]:
+        """The troubles that affect more than a single client."""
+        return tuple(trouble for trouble in self.troubles if not trouble.only_client)
+
+    @property
+    def is_surging(self) -> bool:
+        """Whether there are several times as many requests as usual."""
+        return bool(self.usual_rate and self.rate >= max(3 * self.usual_rate, 5))
+
+    @property
+    def has_dropped(self) -> bool:
+        """Whether a busy application gets only a fraction of its usual requests."""
+        return bool(self.usual_rate and self.usual_rate >= 1 and self.rate <= self.usual_rate / 5)
+
+    def describe_load(self) -> str:
+        """Return the rate and the median duration, each with its usual value if that is much different."""
+        text = f"{_format_rate(self.rate)} requests/s" if self.rate else "no requests"
+        if self.usual_rate and not 0.5 < self.rate / self.usual_rate < 2:
+            text += f" (before: {_format_rate(self.usual_rate)}/s)"
+        if self.median_ms:
+            text += f", median {self.median_ms} ms"
+            if self.usual_median_ms and self.median_ms > 2 * self.usual_median_ms:
+                text += f" (before: {self.usual_median_ms} ms)"
+        return text
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the traffic as stable JSON data."""
+        troubles = [
+            {
+                "outcome": trouble.outcome.name.lower(),
+                "what": trouble.describe(),
+                "share": round(trouble.share, 3),
+                "since_s": round(trouble.onset_age_s),
+                "paths": list(trouble.paths),
+                "hosts": list(trouble.servers),
+            }
+            for trouble in self.troubles
+        ]
+        return {
+            "name": self.application,
+            "load": self.describe_load(),
+            "requests_per_s": round(self.rate, 2),
+            "median_ms": self.median_ms,
+            "failing": self.is_failing,
+            "troubles": troubles,
+        }
+
+
+def format_share(share: float) -> str:
+    """Format a share between 0 and 1 as a percentage."""
+    return f"{share * 100:.1f} %" if 0 < share < 0.01 else f"{share * 100:.0f} %"
+
+
+def _format_rate(rate: float) -> str:
+    return f"{rate:.0f}" if rate >= 10 else f"{rate:.2g}"

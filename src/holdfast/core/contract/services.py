@@ -1,0 +1,46 @@
+"""Internal services: applications that are not behind the edge, and that only named applications can reach."""
+
+from dataclasses import dataclass
+from typing import ClassVar
+
+from pydantic import Field
+
+from holdfast.config.spec import ApplicationOptions, Layer, Spec
+from holdfast.core.contract.kinds import Terms
+
+# The value of the option ``health`` for a service that does not speak HTTP.
+TCP_HEALTH = "tcp"
+
+
+class ServiceOptions(ApplicationOptions):
+    """Options of an application that may be an internal service."""
+
+    clients: tuple[str, ...] = Field(
+        default=(),
+        description="Makes this an internal service: it is not behind the edge, and only these applications reach "
+        "it. For a layer named `search`, they refer to @@SEARCH_HOST@@, @@SEARCH_PORT@@ or @@SEARCH_URL@@.",
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceTerms(Terms):
+    """An internal service.
+
+    - ``health``: the path of its health check, or `TCP_HEALTH` if it only has to accept connections.
+    - ``is_single``: whether only one of its servers runs at a time.
+    """
+
+    kind: ClassVar[str] = "service"
+    health: str
+    is_single: bool = False
+
+
+class LocalServiceTerms(Terms):
+    """A route to the healthy servers of an internal service, for clients on the same host."""
+
+    kind = "local-service"
+
+
+def services_of(spec: Spec, client: Layer) -> tuple[Layer, ...]:
+    """Return the internal services that an application may use."""
+    return tuple(layer for layer in spec.of_kind("app") if client.name in ServiceOptions.of(layer).clients)

@@ -1,0 +1,1 @@
+"""``holdfast plan``: the difference between the design and the servers."""

@@ -1,0 +1,1 @@
+"""The parts of the preflight that run on new servers."""

@@ -1,0 +1,1 @@
+"""``holdfast status``: the health of every member, its root causes, and recent traffic."""

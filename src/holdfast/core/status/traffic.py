@@ -1,0 +1,104 @@
+"""Fetch the statistics of recent requests, for `holdfast status` and for a diagnosis."""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import asdict, replace
+from statistics import median
+
+from holdfast.core import agent
+from holdfast.core.agent import Data
+from holdfast.core.cluster import Cluster
+from holdfast.core.contract.hooks.traffic import Traffic, merge_buckets
+from holdfast.core.contract.kinds import HttpTerms
+from holdfast.core.contract.probes import Call
+from holdfast.core.design.design import Design
+from holdfast.core.fleet import Fleet, run_on_hosts
+from holdfast.core.service.requests import OBSERVE, ObserveRequest
+from holdfast.core.status.status import Status, with_traffic
+from holdfast.core.status.traffic_analysis import assess_traffic
+from holdfast.ssh.connection import Wire
+
+# How much of the access log is sampled for each time interval (bucket). A line has about 400 bytes.
+STATUS_SAMPLE_BYTES, DIAGNOSIS_SAMPLE_BYTES = 12 * 1024, 48 * 1024
+TIMEOUT_S, CONNECT_TIMEOUT_S = 12.0, 3.0
+_HTTPS_PORT = 443
+# This is higher than the limit for health probes, because inspections mostly sleep between two samples.
+_MAX_PARALLEL_COLLECTORS = 8
+
+
+async def fetch_status_with_traffic(cluster: Cluster) -> Status:
+    """Return the cluster's status, including the statistics of recent requests.
+
+    Health gates use `Cluster.status` instead, so that failing requests cannot block a repair.
+    """
+    async with cluster.open_fleet() as fleet:
+        status = await cluster.status(fleet=fleet)
+        traffic, _ = await fetch_traffic(cluster.design, fleet, STATUS_SAMPLE_BYTES)
+    return with_traffic(status, traffic)
+
+
+async def fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tuple[tuple[Traffic, ...], list[str]]:
+    """Return the traffic of each application that has visitors, and the logs that could not be read."""
+    calls = design.hook_results(lambda engine: engine.diagnostics.traffic, sample_bytes)
+    answers, gaps = await run_collectors(
+        fleet, {member.host: {"requests": (calls[member], TIMEOUT_S)} for member in calls}
+    )
+    logs = [answer["requests"] for answer in answers.values() if "counts" in answer.get("requests", ())]
+    # Finding no requests proves nothing if a log is missing, because the requests may have gone to that host.
+    if not any(log["counts"] for log in logs) and (gaps or not logs):
+        return (), gaps
+    now_s = median(log["now_s"] for log in logs)
+    applications = {
+        binding.server.component: design.contexts[binding.server].layer.name
+        for binding in design.bindings
+        if isinstance(binding.offer.terms, HttpTerms)
+    }
+    traffic = tuple(
+        assess_traffic(name, now_s, merge_buckets(log["counts"].get(component, {}) for log in logs))
+        for component, name in applications.items()
+    )
+    # If requests have stopped, there may be no visitors, or the site may be unreachable. Connect to find out.
+    silent_applications = [application for application in traffic if application.has_dropped and not application.rate]
+    vip = design.spec.edge.vip
+    if silent_applications and vip and not design.spec.sites and not await _can_connect(vip):
+        traffic = tuple(
+            replace(application, is_unreachable=application in silent_applications) for application in traffic
+        )
+    return traffic, gaps
+
+
+async def _can_connect(address: str) -> bool:
+    try:
+        _, writer = await asyncio.wait_for(asyncio.open_connection(address, _HTTPS_PORT), CONNECT_TIMEOUT_S)
+    except OSError:
+        return False
+    writer.close()
+    return True
+
+
+async def run_collectors(
+    fleet: Fleet, calls: Mapping[str, Mapping[str, tuple[Call, float]]]
+) -> tuple[dict[str, Data], list[str]]:
+    """Run collectors; return the answers of those that succeeded by host and key, and a phrase for each failure."""
+
+    async def collect_on(host: str, wire: Wire) -> Data:
+        probes = [
+            {"key": key, "collect": asdict(call), "timeout_s": timeout_s}
+            for key, (call, timeout_s) in calls.get(host, {}).items()
+        ]
+        return (
+            await agent.ask(wire, OBSERVE, ObserveRequest(probes=probes, max_parallel=_MAX_PARALLEL_COLLECTORS))
+            if probes
+            else {}
+        )
+
+    answers, failures = await run_on_hosts(fleet, collect_on)
+    gaps = [f"host {host} (no answer)" for host in fleet.unreachable if host in calls]
+    gaps += [f"host {host} ({reason[-80:]})" for host, reason in failures.items()]
+    for host, host_answers in answers.items():
+        for key, answer in tuple(host_answers.items()):
+            if len(answer) == 1 and answer.keys() & {"error", "exception", "exit_code"}:
+                reason = answer.get("error") or answer.get("exception") or "timed out"
+                gaps.append(f"{key.split()[0]} on {host} ({str(reason)[:60]})")
+                del host_answers[key]
+    return answers, gaps

@@ -1,0 +1,231 @@
+"""Compare an application's present requests with its earlier ones, to find unusual failures or slowness (*trouble*).
+
+The input is a list of buckets (see `core/contract/hooks/traffic.py`), the newest first. An *episode* is a run of
+buckets from the newest affected request back to the start (*onset*) of the trouble.
+
+The web console imports this module on servers, so it uses only the standard library.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import takewhile
+
+from holdfast.core.contract.hooks.traffic import FAILING_SHARE, Bucket, Outcome, Traffic, Trouble
+
+# The present is the shortest of these periods that has enough requests to judge by.
+_WINDOWS_S = (10, 30, 120, 300)
+# The smallest number of requests from which a rate or a share is considered reliable.
+_MIN_SAMPLE = 20
+# The absence of requests is significant if this many were expected and none came. By chance that happens once in
+# about 400 times (Poisson distribution).
+_SIGNIFICANT_EXPECTED_COUNT = 6.0
+# An outcome counts as trouble only if it affects at least this number and this share of the requests.
+_THRESHOLDS = {
+    Outcome.FAILED: (3, 0.005),
+    Outcome.ABANDONED: (3, 0.02),
+    Outcome.REFUSED: (8, 0.1),
+    Outcome.REDIRECTED: (15, 0.3),
+    Outcome.VERY_SLOW: (4, 0.05),
+    Outcome.SLOW: (8, 0.2),
+    Outcome.SLUGGISH: (15, 0.7),
+}
+# Below this share, a few errors in a row may be chance, so `_MIN_SAMPLE` requests must be affected.
+_LOW_SHARE = 0.02
+# A bucket is weighted by its number of requests, up to this limit.
+_MAX_BUCKET_WEIGHT = 50
+
+
+def assess_traffic(application: str, at_s: float, buckets: Sequence[Bucket]) -> Traffic:
+    """Compare an application's present requests with its earlier ones. ``buckets`` come from `merge_buckets`."""
+    found = {outcome: trouble for outcome in Outcome if (trouble := _find_trouble(outcome, buckets))}
+    # Only the worst degree of slowness is of interest.
+    slow_outcomes = [outcome for outcome in (Outcome.VERY_SLOW, Outcome.SLOW, Outcome.SLUGGISH) if outcome in found]
+    for outcome in slow_outcomes[1:]:
+        del found[outcome]
+    present = _find_present_buckets(buckets)
+    onset_age_s = max((present[-1].oldest_s, *(trouble.onset_age_s for trouble in found.values())))
+    earlier = [bucket for bucket in buckets if bucket.newest_s >= onset_age_s and bucket.counts["requests"]]
+    # Each earlier bucket has the same weight, 1.
+    rates = [(_total([bucket]) / (bucket.oldest_s - bucket.newest_s), 1) for bucket in earlier]
+    medians = [(median, 1) for bucket in earlier if (median := _median_ms([bucket], "ms"))]
+    return Traffic(
+        application,
+        at_s,
+        rate=_total(present) / present[-1].oldest_s,
+        usual_rate=_weighted_median(rates) if _total(earlier) >= _MIN_SAMPLE else None,
+        median_ms=_median_ms(present, "ms"),
+        usual_median_ms=round(_weighted_median(medians)) if medians else None,
+        troubles=tuple(sorted(found.values(), key=lambda trouble: -trouble.importance)),
+        new_client=_find_new_client(present, earlier),
+    )
+
+
+def _find_present_buckets(buckets: Sequence[Bucket]) -> Sequence[Bucket]:
+    """Return the buckets from which the present rate is calculated."""
+    windows = [_newer_than(buckets, window_s) for window_s in _WINDOWS_S]
+    present = next((window for window in windows if _total(window) >= _MIN_SAMPLE), windows[-1])
+    silent = list(takewhile(lambda bucket: not bucket.counts["requests"], present))
+    silent_s = silent[-1].oldest_s if silent else 0
+    expected_count = _total(present) * silent_s / present[-1].oldest_s
+    if silent_s >= _WINDOWS_S[0] and expected_count >= _SIGNIFICANT_EXPECTED_COUNT:
+        # A busy application has fallen silent. Its earlier requests would give it a rate that it no longer has.
+        return silent
+    return present
+
+
+def _find_new_client(present: Sequence[Bucket], earlier: Sequence[Bucket]) -> tuple[str, float] | None:
+    """Return a client that sends many of the present requests but sent few of the earlier ones, and its share."""
+    earlier_counts = _count_group(earlier, "client")
+    for client, count in _count_group(present, "client").most_common(3):
+        share, requests_per_s = count / _total(present), count / present[-1].oldest_s
+        sends_many = share >= 0.3 and requests_per_s >= 2
+        has_grown_fivefold = earlier_counts[client] < share / 5 * _total(earlier)
+        if sends_many and has_grown_fivefold:
+            return client, share
+    return None
+
+
+def _find_trouble(outcome: Outcome, buckets: Sequence[Bucket]) -> Trouble | None:
+    """Return the trouble if an outcome is frequent now, has not ended, and is not usual for this application."""
+    min_count, min_share = _THRESHOLDS[outcome]
+    windows = (_newer_than(buckets, window_s) for window_s in _WINDOWS_S)
+    window = next((window for window in windows if _total(window, outcome.name) >= min_count), None)
+    if window is None:
+        return None
+    episode_start = next(index for index, bucket in enumerate(window) if bucket.counts[outcome.name])
+    episode = _find_episode(outcome, buckets, episode_start, len(window))
+    episode_end = episode_start + len(episode)
+    present = buckets[: min(len(window), episode_end)]
+    count = _total(episode, outcome.name)
+    share = _total(present, outcome.name) / _total(present)
+    required_count = min_count if share >= _LOW_SHARE else _MIN_SAMPLE
+    if count < required_count or share < min_share or _has_ended(outcome, episode, buckets[:episode_start]):
+        return None
+    usual_share = _usual_share(outcome, buckets[episode_end:])
+    if not _is_worth_reporting(outcome, count, share, usual_share):
+        return None
+    # A request is logged when it ends, so the onset is earlier by the duration of the first affected requests.
+    duration_s = (_median_ms(episode[-3:], f"{outcome.name}.ms") or 0) / 1000
+    return Trouble(
+        outcome,
+        onset_age_s=episode[-1].oldest_s + duration_s,
+        count=count,
+        share=share,
+        usual_share=usual_share,
+        statuses=_most_frequent(episode, f"{outcome.name}.status"),
+        paths=_most_frequent(episode, f"{outcome.name}.path"),
+        servers=_most_frequent(episode, f"{outcome.name}.server"),
+        quiet_s=episode[0].newest_s,
+        only_client=_find_only_client(outcome, episode),
+    )
+
+
+def _usual_share(outcome: Outcome, earlier: Sequence[Bucket]) -> float | None:
+    """Return the share of the earlier requests that had an outcome; None if there were too few requests.
+
+    The result is a median over the buckets, so that earlier incidents do not count as usual.
+    """
+    weighted_shares = [
+        (bucket.counts[outcome.name] / total, min(total, _MAX_BUCKET_WEIGHT))
+        for bucket in earlier
+        if (total := _total([bucket]))
+    ]
+    return _weighted_median(weighted_shares) if _total(earlier) >= _MIN_SAMPLE else None
+
+
+def _is_worth_reporting(outcome: Outcome, count: int, share: float, usual_share: float | None) -> bool:
+    """Return whether a frequent outcome is unusual, or is so bad that its usual share does not matter."""
+    # A share is unusual if it has quadrupled, or has risen more than halfway to 100 %.
+    is_unusual = usual_share is not None and share > min(4 * usual_share, (1 + usual_share) / 2)
+    affects_nearly_all = outcome in (Outcome.REFUSED, Outcome.VERY_SLOW) and share >= 0.9 and count >= _MIN_SAMPLE
+    is_serious_failure = outcome.is_failure and (usual_share is None or share >= FAILING_SHARE)
+    return is_unusual or affects_nearly_all or is_serious_failure
+
+
+def _find_only_client(outcome: Outcome, episode: Sequence[Bucket]) -> str:
+    """Return the client that sent nearly all affected requests while other clients were served; "" if none did."""
+    affected, requests = _count_group(episode, f"{outcome.name}.client"), _count_group(episode, "client")
+    for client, count in affected.most_common(1):
+        requests_of_others = requests.total() - requests[client]
+        if count >= 0.95 * affected.total() and requests_of_others >= 5:
+            return client
+    return ""
+
+
+def _find_episode(outcome: Outcome, buckets: Sequence[Bucket], start: int, window_end: int) -> Sequence[Bucket]:
+    """Return the buckets from the newest affected one, at the index ``start``, back to the onset.
+
+    This is a cumulative sum test (Page 1954), run backwards in time. Each bucket adds its affected requests to a sum,
+    and subtracts a third of the number that the present share would predict. The sum therefore peaks at the onset.
+    The search stops at a pause, so that an earlier incident is not taken for the beginning of this one.
+    """
+    window = buckets[start:window_end]
+    share = _total(window, outcome.name) / _total(window)
+    excess, peak, onset_index = 0.0, 0.0, start
+    for index, bucket in enumerate(buckets[start:], start):
+        excess += bucket.counts[outcome.name] - share / 3 * bucket.counts["requests"]
+        pause_s = bucket.oldest_s - buckets[onset_index].oldest_s
+        is_significant_pause = pause_s >= 15 and peak - excess >= _SIGNIFICANT_EXPECTED_COUNT / 3
+        is_long_pause = pause_s >= max(bucket.oldest_s / 2, 120)
+        if excess > peak:
+            peak, onset_index = excess, index
+        elif is_significant_pause or is_long_pause:
+            break
+    return buckets[start : onset_index + 1]
+
+
+def _has_ended(outcome: Outcome, episode: Sequence[Bucket], later_buckets: Sequence[Bucket]) -> bool:
+    """Return whether an episode is over, given the unaffected buckets that came after it.
+
+    It is over if several more affected requests would have been expected by now. Their number is estimated in two
+    ways: from the requests since the episode, and from the time since then. Each estimate needs a minimum pause.
+    """
+    quiet_s, count = episode[0].newest_s, _total(episode, outcome.name)
+    expected_by_requests = _total(later_buckets) * count / _total(episode)
+    expected_by_time = quiet_s * count / (episode[-1].oldest_s - quiet_s)
+    if quiet_s >= 6 and expected_by_requests >= _SIGNIFICANT_EXPECTED_COUNT:
+        return True
+    return quiet_s >= 16 and expected_by_time >= _SIGNIFICANT_EXPECTED_COUNT
+
+
+def _newer_than(buckets: Sequence[Bucket], age_s: float) -> Sequence[Bucket]:
+    return [bucket for bucket in buckets if bucket.newest_s < age_s]
+
+
+def _total(buckets: Iterable[Bucket], key: str = "requests") -> int:
+    return sum(bucket.counts[key] for bucket in buckets)
+
+
+def _count_group(buckets: Iterable[Bucket], group: str) -> Counter[str]:
+    """Return the number of requests for each value of a group, such as each client; see `Bucket`."""
+    values: Counter[str] = Counter()
+    for bucket in buckets:
+        for key, count in bucket.counts.items():
+            name, _, value = key.partition(" ")
+            if name == group:
+                values[value] += count
+    return values
+
+
+def _most_frequent(buckets: Iterable[Bucket], group: str) -> tuple[str, ...]:
+    """Return the three most frequent values of a group, omitting any below 5 %.
+
+    "…" is appended if those values cover less than 80 % of the requests.
+    """
+    values = _count_group(buckets, group)
+    frequent = {value: count for value, count in values.most_common(3) if count >= values.total() / 20}
+    return (*frequent, "…") if sum(frequent.values()) < 0.8 * values.total() else tuple(frequent)
+
+
+def _median_ms(buckets: Iterable[Bucket], group: str) -> int | None:
+    durations = [(float(value), count) for value, count in _count_group(buckets, group).items()]
+    return round(_weighted_median(durations)) if durations else None
+
+
+def _weighted_median(weighted_values: Sequence[tuple[float, int]]) -> float:
+    remaining = sum(weight for _, weight in weighted_values) / 2
+    for value, weight in sorted(weighted_values):
+        remaining -= weight
+        if remaining <= 0:
+            return value
+    raise ValueError("there are no values")

@@ -1,0 +1,110 @@
+"""The application's probes: its health path, its home page and its workers."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from holdfast.config.spec import Layer
+from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.site_state import IN_CHARGE
+from holdfast.core.contract.probes import (
+    LOCAL_REQUEST_TIMEOUT_S,
+    Call,
+    Probe,
+    Reading,
+    command,
+    host_state,
+    http_request,
+)
+from holdfast.core.contract.services import TCP_HEALTH
+from holdfast.engines.app.readings import (
+    read_connection,
+    read_health,
+    read_instance,
+    read_interruptions,
+    read_page,
+    read_single_workers,
+    read_sqlite_report,
+    read_worker_states,
+)
+from holdfast.engines.app.shared_folders import sqlite_report
+from holdfast.engines.app.spec import DEFAULT_HEALTH_PATH, AppOptions, app_unit, health_check_host, port_of, web_unit
+from holdfast.engines.app.workers import guard_command, guard_unit_name, workers_by_unit
+
+# The probe of a single instance also queries etcd, which may take two seconds while one of etcd's hosts is down.
+INSTANCE_TIMEOUT_S = LOCAL_REQUEST_TIMEOUT_S + 3
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Return the probes of the health path (the URL path that the option ``health`` names), the workers and the jobs.
+
+    In a PHP site the default health path runs none of the site's code, so the site's home page is probed too.
+    """
+    options = AppOptions.of(context.layer)
+    is_tcp = options.health == TCP_HEALTH
+    health_probe = _tcp_probe(context) if is_tcp else _http_probe(context, "health", options.health, read_health)
+    web_probes = [health_probe]
+    if options.php and options.health == DEFAULT_HEALTH_PATH:
+        web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
+    collect_notes = Call("holdfast.host.interruptions:collect", {"application": context.layer.name})
+    reports = (*_sqlite_probes(context), Probe("interruptions", collect_notes, read_interruptions))
+    if options.single:
+        return (_instance_probe(context, web_probes[-1]), *reports)
+    return (*web_probes, *_worker_probes(context.layer), *reports)
+
+
+def _sqlite_probes(context: Context) -> Iterator[Probe]:
+    """Yield the probe that reports SQLite databases in shared folders.
+
+    A systemd timer searches the folders. The probe reads only the result, because access to a folder may hang.
+    """
+    if report := sqlite_report(context.spec, context.layer):
+        yield Probe("volumes", host_state(texts={"sqlite": report}), read_sqlite_report)
+
+
+def _tcp_probe(context: Context) -> Probe:
+    target = {"address": context.host.address, "port": port_of(context.layer)}
+    connect = Call("holdfast.host.collectors:connect_tcp", target)
+    return Probe("port", connect, read_connection, (app_unit(context.layer),), LOCAL_REQUEST_TIMEOUT_S)
+
+
+def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[..., Reading]) -> Probe:
+    """Return a probe that imitates an edge host forwarding a visitor's HTTPS request."""
+    host_header = health_check_host(context.spec, context.layer, context.host)
+    headers = {"Host": host_header, "X-Forwarded-Proto": "https"}
+    url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
+    read = partial(reader, host_header=host_header, path=path)
+    request = http_request(url, headers=headers)
+    return Probe(probe_name, request, read, (app_unit(context.layer),), LOCAL_REQUEST_TIMEOUT_S)
+
+
+def _instance_probe(context: Context, web_probe: Probe) -> Probe:
+    """Return the probe of an application with the option ``single``, which runs on one host at a time.
+
+    The probe finds out which host runs the application, and also runs ``web_probe`` on that host. Two separate probes
+    would run at different moments, and their combined answers could make a starting application look healthy.
+    """
+    layer = context.layer
+    _, settings_file = guard_command(layer)
+    _, _, collector_name = web_probe.collect.function.partition(":")
+    options = {
+        "settings_file": settings_file,
+        "gate_file": IN_CHARGE if context.spec.sites else "",
+        "collector": collector_name,
+        "options": web_probe.collect.options,
+    }
+    collect = Call(f"{__package__}.service.single:collect_instance", options)
+    units = (web_unit(layer), app_unit(layer), guard_unit_name(layer))
+    # The reader of an HTTP probe is a `partial`, whose arguments `read_instance` needs too.
+    reader_arguments = getattr(web_probe.read, "keywords", {})
+    read = partial(read_instance, web_probe=web_probe.name, **reader_arguments)
+    return Probe("instance", collect, read, units, INSTANCE_TIMEOUT_S)
+
+
+def _worker_probes(layer: Layer) -> Iterator[Probe]:
+    """Yield the probes of workers and jobs, if there are any."""
+    if units := tuple(workers_by_unit(layer, single=False)):
+        argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
+        yield Probe("workers", command(*argv), read_worker_states, units=units)
+    if AppOptions.of(layer).needs_dcs:
+        status_command = command(*guard_command(layer), "status")
+        yield Probe("single", status_command, read_single_workers, units=(guard_unit_name(layer),))

@@ -1,0 +1,92 @@
+"""Find setups that would lose an application's files or logins, although the cluster file does not choose that."""
+
+import posixpath
+import re
+from collections.abc import Iterator
+
+from holdfast.config.fields import quote_input
+from holdfast.config.options.volumes import SHARED_SQLITE_REMEDY
+from holdfast.config.sources.tree import Tree
+from holdfast.config.spec import Layer, Problem, ShardedOptions, Spec
+from holdfast.engines.app.php_syntax import find_calls
+from holdfast.engines.app.shared_folders import find_sqlite_variable
+from holdfast.engines.app.spec import AppOptions, cache_layers_by_variable
+from holdfast.engines.app.volumes import sharing_remedy
+from holdfast.engines.app.writable import folders_in_code
+
+
+def refusals(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
+    """Yield the reasons not to deploy an application whose source has the files in ``tree``."""
+    yield from _check_unshared_folders(spec, layer)
+    yield from _check_sessions(spec, layer, tree)
+    yield from _check_sqlite(spec, layer, tree)
+
+
+def _check_unshared_folders(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    options = AppOptions.of(layer)
+    unshared = [folder for folder in options.files if folder not in options.shared_files(spec)]
+    undecided = [folder for folder in unshared if folder not in options.local]
+    if len(layer.hosts) < 2 or not undecided:
+        return
+    if options.image:
+        remedy = "list the upload folders under `volumes` as `shared`"
+    elif undecided == ["."]:
+        remedy = "`.` is never shared, so name the folders to share"
+    else:
+        remedy = f"to share them, {sharing_remedy(spec)}"
+    message = f"files that one host writes to `{'`, `'.join(undecided)}` would be missing on the others"
+    hint = f"{remedy}; or if each host is meant to have its own, write `local: [{', '.join(unshared)}]`"
+    yield Problem(("layers", layer.name, "files"), message, hint)
+
+
+def _check_sessions(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
+    options, caches = AppOptions.of(layer), spec.of_kind("cache")
+    if not options.php or options.local_sessions or len(layer.hosts) < 2 or cache_layers_by_variable(spec, layer):
+        return
+    if not _uses_sessions(options, tree):
+        return
+    steps = [f"remove `cache: {options.cache}`"] if options.cache else []
+    if not caches:
+        steps.append("add `cache: {}` under `layers`")
+    elif all(isinstance(cache.options, ShardedOptions) for cache in caches):
+        steps.append("add `sessions: {kind: cache}` under `layers`, as a sharded cache does not keep sessions")
+    message = "PHP's sessions would stay on one server, so visitors would lose their login or cart"
+    hint = f"{', and '.join(steps)}; or if the site does not need them, write `local_sessions: true`"
+    yield Problem(("layers", layer.name, "php"), message, hint)
+
+
+def _uses_sessions(options: AppOptions, tree: Tree) -> bool:
+    """Return whether a PHP site starts sessions, or has code that is not in ``tree`` and may do so."""
+    # Laravel keeps sessions in its own way; `weaknesses.py` checks this variable.
+    if "SESSION_DRIVER" in options.environment:
+        return False
+    file_names = {posixpath.basename(name) for name in tree.names}
+    # WordPress keeps logins in cookies, but a plugin may start sessions.
+    is_wordpress = options.package == "wordpress" or not file_names.isdisjoint(("wp-config.php", "wp-load.php"))
+    # A framework starts sessions in its own code, which the build fetches. A missing source tells nothing.
+    has_other_code = options.package or (tree.names and (options.build or "composer.json" in tree.names))
+    return bool(has_other_code and not is_wordpress) or starts_sessions(tree)
+
+
+def starts_sessions(tree: Tree) -> bool:
+    """Return whether the code or the settings in ``tree`` start PHP's sessions."""
+    scripts = (tree.read(name) for name in tree.names if name.endswith((".php", ".inc", ".phtml")))
+    settings = (tree.read(name) for name in tree.names if name.endswith((".user.ini", ".htaccess")))
+    has_call = any(any(find_calls(text, "(?i)session_start")) for text in scripts)
+    return has_call or any(re.search(r"(?i)session\.auto_start[\s=]+(1|on)", text) for text in settings)
+
+
+def _check_sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
+    options = AppOptions.of(layer)
+    if options.allow_shared_sqlite:
+        return
+    message = "a shared folder would damage the SQLite database {}"
+    shared_folders = options.shared_files(spec)
+    if variable := find_sqlite_variable(options.environment, options.kept_folders, shared_folders):
+        location = ("layers", layer.name, "environment", variable)
+        yield Problem(location, message.format(f"that {variable} selects"), SHARED_SQLITE_REMEDY)
+    # Only these folders start with the files of the source.
+    prefixes = tuple(f"{folder}/" for folder in folders_in_code(layer) if folder in shared_folders)
+    candidates = (name for name in tree.names if name.startswith(prefixes))
+    if database := next((name for name in candidates if tree.read(name).startswith("SQLite format 3\0")), ""):
+        yield Problem(("layers", layer.name, "files"), message.format(quote_input(database)), SHARED_SQLITE_REMEDY)

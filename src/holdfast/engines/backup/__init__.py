@@ -1,0 +1,1 @@
+"""The layer ``backup``: the engines that take backups, and their common schedule."""

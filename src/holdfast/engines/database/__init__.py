@@ -1,0 +1,1 @@
+"""The layer ``database``: PostgreSQL with etcd and early failover, and MariaDB."""

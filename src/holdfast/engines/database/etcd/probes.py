@@ -1,0 +1,42 @@
+"""The health probes of an etcd member, and the checks that compare the readings of all members."""
+
+from collections.abc import Mapping
+
+from holdfast.core.contract.context import Context
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Probe, Reading, State, command, own_collector
+from holdfast.engines.database.etcd import broker
+from holdfast.engines.database.etcd.build import TLS_DIR, UNIT, client_url
+from holdfast.engines.database.etcd.readings import read_broker, read_etcd
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Return the probes of the member and of its lock broker."""
+    collector = own_collector(__package__, url=client_url(context.host), tls_folder=TLS_DIR)
+    member_probe = Probe("etcd", collector, read_etcd, units=(UNIT,))
+    broker_probe = Probe("locks", command("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
+    return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)
+
+
+def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Report two leaders in one Raft term. That can happen only if one of the two has damaged data."""
+    leaders: dict[str, list[str]] = {}
+    for member, reading in sorted(readings.items()):
+        if reading.role == "leader":
+            leaders.setdefault(reading.facts.get("raft_term", ""), []).append(member.name)
+    return tuple(
+        f"two leaders in Raft term {term}: {' and '.join(names)}" for term, names in leaders.items() if len(names) > 1
+    )
+
+
+def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
+    """Return why a member cannot be replaced, or "". A majority of all members must be healthy to admit a new one."""
+    healthy_hosts = [member.host for member, reading in other_readings.items() if reading.state is State.OK]
+    member_count = len(other_readings) + 1
+    quorum = member_count // 2 + 1
+    if len(healthy_hosts) >= quorum:
+        return ""
+    return (
+        f"{quorum} other members must be healthy to admit a new one "
+        f"(healthy now: {', '.join(healthy_hosts) or 'none'})"
+    )

@@ -1,0 +1,85 @@
+"""Probe a member's health through Patroni: its role, timeline and lag, and the reason for any problem."""
+
+from collections.abc import Mapping
+from functools import partial
+
+from holdfast.core.contract.context import Context
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Probe, Reading, Watch, WatchSample, own_collector
+from holdfast.core.contract.templates import render
+from holdfast.engines.database.postgres.accounts import render_drift_query
+from holdfast.engines.database.postgres.names import api_url, own_names
+from holdfast.engines.database.postgres.readings import read_postgres
+
+# On a leader, the query writes a message to the WAL and commits it. Like a client's write, that commit waits for the
+# replicas. A deposed leader has no replicas left, so it does not answer. The timeline is read from the first eight
+# digits of the name of the WAL file that receives the message.
+_LEADER_QUERY = """select case when pg_is_in_recovery() then 'replica' else 'leader '
+    || ('x' || left(pg_walfile_name(pg_logical_emit_message(true, 'holdfast', '')), 8))::bit(32)::int end;"""
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Return the probe for a member's own state, its view of the cluster, and anything that blocks replication."""
+    names = own_names(context)
+    paths = {
+        "tls": names.tls,
+        "data": names.data,
+        "hold": names.hold_file,
+        "bootstrap": names.bootstrap_file,
+        "skipped_patches": names.skipped_patches_file,
+        "corrupt_marker": names.corrupt_marker,
+        "maintenance": f"/run/{names.maintenance_name}",
+    }
+    query = render(__package__, "probe.sql.j2", names=names, drift=render_drift_query(context))
+    collector = own_collector(__package__, url=api_url(context), paths=paths, psql_argv=names.psql_argv, query=query)
+    rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
+    reader = partial(
+        read_postgres,
+        patronictl=names.patronictl,
+        rebuild_command=rebuild_command,
+        is_only_member=len(context.peers) == 1,
+    )
+    units = (names.unit, names.guard_unit) if len(context.peers) > 1 else (names.unit,)
+    return (Probe("postgres", collector, reader, units),)
+
+
+def watches(context: Context) -> tuple[Watch, ...]:
+    """Return the check that a drill repeats to find out whether this member acts as the leader.
+
+    The check tries a commit. The role that PostgreSQL or Patroni reports is not reliable: a leader that was frozen
+    and has been replaced still reports itself as the leader when it wakes up.
+    """
+    query = " ".join(_LEADER_QUERY.split())
+    # The watch keeps one psql session open during a drill. The session ends when the server stops or a query fails.
+    argv = ("env", "PGAPPNAME=holdfast-watch", *own_names(context).psql_argv, "-v", "ON_ERROR_STOP=1")
+    layer = context.layer.name
+    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leader_sample),)
+
+
+def read_leader_sample(answer: str) -> WatchSample | None:
+    """Parse one answer of the watch: ``leader`` with its timeline, or ``replica``."""
+    role, _, timeline = answer.partition(" ")
+    if role == "leader" and timeline.isdigit():
+        return WatchSample(has_role=True, tenure=f"timeline {timeline}")
+    return WatchSample(has_role=False) if answer == "replica" else None
+
+
+def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Return a message if several members accept writes. One of them will lose acknowledged writes."""
+    leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
+    if len(leaders) < 2:
+        return ()
+    names = " and ".join(
+        f"{member.name} (timeline {reading.facts.get('timeline', '?')})" for member, reading in leaders
+    )
+    return (f"two database leaders: {names}",)
+
+
+def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
+    """Return why a member must not be replaced, or "", given the readings of the other members.
+
+    If none of them leads, this member may have the only complete copy of the data.
+    """
+    if any(reading.role in ("leader", "standby leader") for reading in other_readings.values()):
+        return ""
+    return "no other member leads, so the newest data may exist only on this member's disk"

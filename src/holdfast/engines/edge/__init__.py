@@ -1,0 +1,1 @@
+"""The layer ``edge``: TLS, public certificates, load balancing and the floating address."""

@@ -1,0 +1,64 @@
+"""Decide whether to order a certificate, and for which names.
+
+A brief resolver outage must not cost a site its certificate, so only new names have to resolve in DNS.
+"""
+
+import socket
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass
+
+from holdfast.common.domains import is_wildcard, wildcard_of
+
+Names = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class NameSelection:
+    """The names that stay in the certificate, those to add, and those that do not resolve."""
+
+    retained_names: Names
+    new_names: Names
+    unresolved_names: Names
+
+    def plan_orders(self, is_due: bool) -> tuple[Names, ...]:
+        """Return the lists of names to order, to be tried in turn until one succeeds.
+
+        If there are new names, the first list has both the retained and the new ones. If renewal is due, a list of
+        only the retained names follows. So a new name that points to another server cannot block a renewal.
+        """
+        full_order = (self.retained_names + self.new_names,) if self.new_names else ()
+        renewal_order = (self.retained_names,) if is_due and self.retained_names else ()
+        return tuple(map(_drop_redundant_names, full_order + renewal_order))
+
+
+def _drop_redundant_names(names: Names) -> Names:
+    """Drop names that a wildcard in the list covers: Let's Encrypt refuses them."""
+    return tuple(name for name in names if is_wildcard(name) or wildcard_of(name) not in names)
+
+
+def classify_names(
+    domains: Iterable[str], covered_names: Collection[str], has_time: bool, resolves: Callable[[str], bool | None]
+) -> NameSelection:
+    """Classify the domains as retained, new or unresolved.
+
+    ``covered_names`` are those in the present certificate. ``resolves`` returns None if DNS does not answer.
+    A name that no longer exists makes the authority refuse the whole order. Such a name is dropped once ``has_time``
+    is false, that is, when the certificate must be replaced urgently.
+    """
+    retained_names, new_names, unresolved_names = list[str](), list[str](), list[str]()
+    for name in domains:
+        if name in covered_names and (has_time or resolves(name) is not False):
+            retained_names.append(name)
+        elif resolves(name):
+            new_names.append(name)
+        else:
+            unresolved_names.append(name)
+    return NameSelection(tuple(retained_names), tuple(new_names), tuple(unresolved_names))
+
+
+def exists_in_dns(name: str) -> bool | None:
+    """Return whether a name exists in DNS, or None if the resolver does not answer."""
+    try:
+        return bool(socket.getaddrinfo(name, 443))
+    except socket.gaierror as error:
+        return False if error.errno == socket.EAI_NONAME else None

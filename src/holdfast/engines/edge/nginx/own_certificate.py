@@ -1,0 +1,41 @@
+"""List and validate the files that the user supplies: the certificate and keys."""
+
+from collections.abc import Mapping
+from datetime import datetime
+
+from holdfast.common.finding import Finding
+from holdfast.config.options import key_files
+from holdfast.config.spec import Layer, Problem, Spec
+from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
+
+
+def user_files(layer: Layer) -> Mapping[str, str]:
+    """Return the paths of the user's files, by the option that names them."""
+    options = NginxOptions.of(layer)
+    tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
+    sections = {"announce": options.announce, "acme_dns": options.acme_dns}
+    return tls_files | {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
+
+
+def check_user_files(
+    spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime
+) -> tuple[Problem | Finding, ...]:
+    """Return current and upcoming problems with the certificate and the keys.
+
+    ``texts`` maps each option that names a file to that file's contents.
+    """
+    options = NginxOptions.of(layer)
+    announce, acme_dns = options.announce, options.acme_dns
+    # Updating a DNS server takes a TSIG key, and a provider's API takes a token. A custom command may use any format.
+    key_formats = {"acme_dns.key": key_files.TSIG if acme_dns and acme_dns.server else key_files.ANY}
+    if announce and announce.dns:
+        key_formats["announce.key"] = key_files.TSIG
+    elif announce:
+        key_formats["announce.key"] = key_files.TOKEN if announce.provider else key_files.ANY
+    key_problems = key_files.find_malformed_files(layer, texts, key_formats)
+    if "certificate" not in texts:
+        return key_problems
+    # `tls` is imported only when needed, because the cryptography library takes 100 ms to load.
+    from holdfast.engines.edge.nginx.tls import check_certificate
+
+    return (*key_problems, *check_certificate(texts, layer, certificate_names(spec, layer), now))

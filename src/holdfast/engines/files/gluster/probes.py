@@ -1,0 +1,36 @@
+"""The health probe: checks that the shared folder is mounted and all bricks are complete."""
+
+from collections.abc import Mapping
+from functools import partial
+
+from holdfast.core.contract.context import Context
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Probe, Reading, State, command
+from holdfast.engines.files.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT
+from holdfast.engines.files.gluster.readings import read_folder
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Return the probe that reports the reachable bricks and the pending heals."""
+    brick_host = context.host.name if context.host.name in context.layer.hosts else ""
+    units = (SERVER_UNIT, MOUNT_UNIT) if brick_host else (MOUNT_UNIT,)
+    reader = partial(read_folder, brick_host=brick_host)
+    # The timeout allows for the 3 s during which all access to the folder blocks after a server dies.
+    return (Probe("folder", command(PROGRAM, "status"), reader, units, timeout_s=6.0),)
+
+
+def explain_irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
+    """Return the reason why a member cannot be replaced, or "" if it can.
+
+    While another member is unhealthy, this member's brick may be the only one that has all files.
+
+    A member that is healing (`Reading.is_full_copy`) does not count as unhealthy. Healing is reported only while
+    every brick is reachable, including the one to be replaced. That probably means that the replacement has already
+    begun, and the new server must be allowed to finish receiving its files.
+    """
+    unhealthy_hosts = [
+        member.host
+        for member, reading in other_readings.items()
+        if reading.state is not State.OK and not reading.is_full_copy
+    ]
+    return f"{' and '.join(unhealthy_hosts)} may not have all shared files yet" if unhealthy_hosts else ""

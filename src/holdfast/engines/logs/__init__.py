@@ -1,0 +1,1 @@
+"""The layer ``logs``: shipping and storing log lines."""

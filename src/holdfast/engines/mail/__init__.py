@@ -1,0 +1,1 @@
+"""The option ``mail``: a relay on each host of an application."""

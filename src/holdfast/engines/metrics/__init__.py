@@ -1,0 +1,1 @@
+"""The layer ``metrics``: Prometheus, alerting and the web console."""

@@ -1,0 +1,17 @@
+"""dashboard: the web console, a single page that shows the cluster's health, alerts, charts and logs."""
+
+from holdfast.core.contract.component import Component, Monitoring
+from holdfast.engines.metrics.dashboard.build import build, declare, place, web_console
+from holdfast.engines.metrics.dashboard.probes import probes
+
+component = Component(
+    name="dashboard",
+    purpose="shows the cluster's health on one page",
+    beside_kind="metrics",
+    vital=False,
+    place=place,
+    declare=declare,
+    build=build,
+    probes=probes,
+    monitoring=Monitoring(web_console=web_console),
+)

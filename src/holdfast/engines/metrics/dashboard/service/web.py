@@ -1,0 +1,200 @@
+"""The console's HTTP server: the login form, the page, and its data as JSON."""
+
+import json
+import re
+import ssl
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from http import HTTPStatus
+from http.cookies import CookieError, SimpleCookie
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from socket import SHUT_RDWR, socket
+from typing import Any, ClassVar
+from urllib.parse import parse_qs, urlsplit
+
+from holdfast.engines.metrics.silences import ACKNOWLEDGED
+
+from .answers import API_HANDLERS
+from .login import Login
+from .sources import Sources, SourceUnavailableError
+
+STATIC_DIR = Path("/usr/local/lib/holdfast/dashboard")
+STATIC_FILES = {
+    "/page.js": (STATIC_DIR / "page.js", "text/javascript"),
+    "/page.css": (STATIC_DIR / "page.css", "text/css"),
+    "/topology.svg": (Path("/etc/dashboard/topology.svg"), "image/svg+xml"),
+    "/chart.js": (Path("/usr/share/javascript/chart.js/chart.min.js"), "text/javascript"),
+}
+HEADERS = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'self'",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+RUNBOOK = Path("/etc/dashboard/runbook.html")
+RUNBOOK_HEADERS = {
+    "Content-Type": "text/html; charset=utf-8",
+    "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'",
+}
+COOKIE = "holdfast"
+# The query string of the login page after a wrong password.
+WRONG_PASSWORD_QUERY = "wrong"  # noqa: S105
+LOGOUT_INCOMPLETE = (
+    b"You are logged out on this host. The other hosts could not be told, because no alert server answers. "
+    b"Reload this page when one is back."
+)
+# A request body must be smaller than 100,000 bytes.
+CONTENT_LENGTH_PATTERN = re.compile(r"[0-9]{1,5}")
+WRONG_PASSWORD_DELAY_S = 1.0
+# The limit for each of the two sockets (public and localhost). Every connection needs a thread, and the systemd unit
+# allows 64 threads in total. One browser opens six connections.
+MAX_CONNECTIONS = 24
+
+
+def _parse_form(text: str) -> dict[str, str]:
+    """Return the first value of each field in a query string or a form."""
+    return {name: values[0] for name, values in parse_qs(text).items()}
+
+
+class ConsoleServer(ThreadingHTTPServer):
+    """Serves one of the sockets that systemd opened. ``tls`` is None for clients that connect through SSH."""
+
+    def __init__(self, listener: socket, tls: ssl.SSLContext | None) -> None:
+        super().__init__(listener.getsockname(), ConsoleHandler, bind_and_activate=False)
+        self.socket.close()
+        self.socket, self.tls = listener, tls
+        self._connections: deque[socket] = deque()
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        """Handle a connection. The TLS handshake runs in the connection's thread, so it blocks no other client."""
+        request.settimeout(ConsoleHandler.timeout)
+        if self.tls:
+            request = self.tls.wrap_socket(request, server_side=True, do_handshake_on_connect=False)
+        self._connections.append(request)
+        if len(self._connections) > MAX_CONNECTIONS:
+            # Drop the oldest connection, so that many idle ones cannot lock out the next client.
+            with suppress(OSError):
+                self._connections.popleft().shutdown(SHUT_RDWR)
+        try:
+            if self.tls:
+                request.do_handshake()
+            super().finish_request(request, client_address)
+        except (ConnectionError, TimeoutError, ssl.SSLError):
+            # The client has disconnected.
+            return
+        finally:
+            with suppress(ValueError):
+                self._connections.remove(request)
+            request.close()
+
+
+class ConsoleHandler(BaseHTTPRequestHandler):
+    """Handles the requests of one client connection."""
+
+    login: ClassVar[Login]
+    sources: ClassVar[Sources]
+    last_request_s: ClassVar[float] = time.monotonic()
+    protocol_version = "HTTP/1.1"
+    server_version, sys_version = "holdfast", ""
+    timeout = 20.0
+
+    def do_GET(self) -> None:
+        """Serve the page, its files and its data to logged-in users, and the login form to others."""
+        ConsoleHandler.last_request_s = time.monotonic()
+        url, user = urlsplit(self.path), self._authenticate()
+        if url.path == "/page.css":
+            self._send_file(*STATIC_FILES[url.path])
+        elif url.path == "/runbook":
+            # The runbook reveals nothing about this cluster, so an alert's link works without a password.
+            self._send(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
+        elif not user and url.path == "/":
+            self._send_login_form(show_error=url.query == WRONG_PASSWORD_QUERY)
+        elif not user:
+            self._send(HTTPStatus.UNAUTHORIZED)
+        elif url.path == "/":
+            self._send_file(STATIC_DIR / "index.html", "text/html")
+        elif url.path in STATIC_FILES:
+            self._send_file(*STATIC_FILES[url.path])
+        elif url.path in API_HANDLERS:
+            self._send_json(lambda: API_HANDLERS[url.path](self.sources, _parse_form(url.query)))
+        else:
+            self._send(HTTPStatus.NOT_FOUND)
+
+    def do_POST(self) -> None:
+        """Log in or out, or acknowledge an alert."""
+        ConsoleHandler.last_request_s = time.monotonic()
+        size = self.headers.get("Content-Length", "")
+        if not CONTENT_LENGTH_PATTERN.fullmatch(size):
+            self.close_connection = True
+            self._send(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+            return
+        body = self.rfile.read(int(size)).decode(errors="replace")
+        if self.path == "/login":
+            form = _parse_form(body)
+            session = self.login.create_session(form.get("user", ""), form.get("password", ""))
+            if not session:
+                time.sleep(WRONG_PASSWORD_DELAY_S)
+            self._redirect_to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
+        elif self.path == "/logout":
+            self._log_out()
+        elif not (user := self._authenticate()):
+            self._send(HTTPStatus.UNAUTHORIZED)
+        elif self.path == "/api/acknowledge" and self.headers.get_content_type() == "application/json":
+            self._send_json(lambda: self.sources.add_note(ACKNOWLEDGED, json.loads(body), user))
+        else:
+            self._send(HTTPStatus.NOT_FOUND)
+
+    def log_message(self, *_args: object) -> None:
+        """Log no requests, for the users' privacy."""
+
+    def _log_out(self) -> None:
+        try:
+            self.login.end_session(self._read_session())
+        except SourceUnavailableError:
+            self._send(HTTPStatus.BAD_GATEWAY, LOGOUT_INCOMPLETE, {"Content-Type": "text/plain"})
+        else:
+            self._redirect_to_page("", "")
+
+    def _authenticate(self) -> str:
+        return self.login.verify_session(self._read_session())
+
+    def _read_session(self) -> str:
+        try:
+            cookies = SimpleCookie(self.headers.get("Cookie", ""))
+        except CookieError:
+            return ""
+        return cookies[COOKIE].value if COOKIE in cookies else ""
+
+    def _redirect_to_page(self, session: str, query: str) -> None:
+        secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""
+        cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}"
+        self._send(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
+
+    def _send_login_form(self, show_error: bool) -> None:
+        text = (STATIC_DIR / "login.html").read_bytes()
+        if show_error:
+            # The form always contains the error message, in a hidden element.
+            text = text.replace(b" hidden>", b">")
+        self._send(HTTPStatus.OK, text, {"Content-Type": "text/html"})
+
+    def _send_file(self, path: Path, content_type: str) -> None:
+        self._send(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
+
+    def _send_json(self, get_payload: Callable[[], object]) -> None:
+        try:
+            status, payload = HTTPStatus.OK, get_payload()
+        except SourceUnavailableError as error:
+            status, payload = HTTPStatus.BAD_GATEWAY, {"error": str(error)}
+        except (ValueError, KeyError) as error:
+            status, payload = HTTPStatus.BAD_REQUEST, {"error": repr(error)}
+        self._send(status, json.dumps(payload).encode(), {"Content-Type": "application/json"})
+
+    def _send(self, status: HTTPStatus, body: bytes = b"", headers: Mapping[str, str] = HEADERS) -> None:
+        self.send_response(status)
+        for name, text in {**HEADERS, **headers, "Content-Length": str(len(body))}.items():
+            self.send_header(name, text)
+        self.end_headers()
+        self.wfile.write(body)

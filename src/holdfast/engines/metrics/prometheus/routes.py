@@ -1,0 +1,110 @@
+"""Alertmanager's configuration: receivers, routes and inhibition rules."""
+
+from typing import Any
+
+from holdfast.config.options.mail import IMPLICIT_TLS_PORT, MailService
+from holdfast.core.contract.parts import escape_marks
+from holdfast.engines.metrics.prometheus.alerts import DIED_RECENTLY
+from holdfast.engines.metrics.prometheus.spec import MetricsOptions, Receiver
+
+OPERATORS_RECEIVER, HEARTBEAT_RECEIVER, NULL_RECEIVER = "people", "heartbeat", "nobody"
+
+
+def configuration(
+    options: MetricsOptions, folder: str, template_path: str, address: str, mail_service: MailService | None = None
+) -> dict[str, Any]:
+    """Return the Alertmanager configuration of the host at ``address``.
+
+    ``folder`` holds the files with URLs and passwords. If a receiver names no mail server, its mail goes
+    directly to ``mail_service``. This bypasses the cluster's mail relay, because an alert must be able to report that
+    the relay is stuck.
+
+    An alert that fires on several hosts within 10 s is sent as one message, and so is its resolution. Alerts that are
+    a consequence of a dead host are inhibited.
+    """
+    operators_receiver: dict[str, Any] = {"name": OPERATORS_RECEIVER}
+    for index, receiver in enumerate(options.alerts):
+        config_key, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
+        if mail_service and receiver.mail and not receiver.mail.server:
+            settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
+        operators_receiver.setdefault(config_key, []).append({"send_resolved": True, **settings})
+    heartbeat_receiver: dict[str, Any] = {"name": HEARTBEAT_RECEIVER}
+    if options.heartbeat:
+        heartbeat_receiver["webhook_configs"] = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}]
+    host_down = {"source_matchers": ['alertname="HostDown"']}
+    return {
+        "templates": [template_path],
+        "route": {
+            "receiver": OPERATORS_RECEIVER,
+            "group_by": ["alertname"],
+            "group_wait": "10s",
+            "group_interval": "30s",
+            "repeat_interval": "24h",
+            "routes": [
+                {
+                    "matchers": ['alertname="Heartbeat"'],
+                    "receiver": HEARTBEAT_RECEIVER,
+                    "group_wait": "0s",
+                    "group_interval": "30s",
+                    "repeat_interval": "1m",
+                },
+                {"matchers": [f'alertname="{DIED_RECENTLY}"'], "receiver": NULL_RECEIVER},
+            ],
+        },
+        "inhibit_rules": [
+            {**host_down, "target_matchers": ['alertname!="HostDown"'], "equal": ["host"]},
+            # `rules.py` sets the label follows="true" on the alerts that a dead host may cause on other hosts.
+            {"source_matchers": [f'alertname="{DIED_RECENTLY}"'], "target_matchers": ['follows="true"']},
+        ],
+        "receivers": [
+            operators_receiver,
+            heartbeat_receiver,
+            {"name": NULL_RECEIVER},
+        ],
+    }
+
+
+def _mail_service_settings(mail_service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
+    """Return the settings that send mail through the cluster's mail service."""
+    hostname, port = mail_service.endpoint
+    return {
+        "from": escape_marks(sender or mail_service.sender),
+        "smarthost": f"{hostname}:{port}",
+        "require_tls": bool(mail_service.user or mail_service.ca) and port != IMPLICIT_TLS_PORT,
+        **_login_settings(mail_service.user, f"{path_prefix}.password"),
+        **({"tls_config": {"ca_file": f"{path_prefix}.ca"}} if mail_service.ca else {}),
+    }
+
+
+def _login_settings(user: str, password_file: str) -> dict[str, str]:
+    return {"auth_username": escape_marks(user), "auth_password_file": password_file} if user else {}
+
+
+def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tuple[str, dict[str, Any]]:
+    """Return a receiver's configuration key and settings. The paths of its secrets start with ``path_prefix``."""
+    title, text = '{{ template "title" . }}', '{{ template "text" . }}'
+    if receiver.mail:
+        server = receiver.mail.server if ":" in receiver.mail.server else f"{receiver.mail.server}:25"
+        return "email_configs", {
+            "to": escape_marks(", ".join(receiver.mail.to)),
+            "from": escape_marks(receiver.mail.sender),
+            "smarthost": server,
+            # The name for the SMTP greeting (HELO). Many servers refuse the default, "localhost".
+            "hello": f"[{address}]",
+            **_login_settings(receiver.mail.user, f"{path_prefix}.mail.password"),
+            # This option means STARTTLS. Port 465 uses TLS from the first byte instead.
+            "require_tls": bool(receiver.mail.user) and not server.endswith(f":{IMPLICIT_TLS_PORT}"),
+            "headers": {"Subject": title},
+            "html": "",
+            "text": text,
+        }
+    if receiver.slack:
+        return "slack_configs", {
+            "api_url_file": f"{path_prefix}.slack",
+            "title": title,
+            "title_link": "",
+            "text": text,
+        }
+    if receiver.teams:
+        return "msteamsv2_configs", {"webhook_url_file": f"{path_prefix}.teams", "title": title, "text": text}
+    return "webhook_configs", {"url_file": f"{path_prefix}.webhook"}

@@ -1,0 +1,75 @@
+"""prometheus-members TEXTFILE: probe all members of this host, as `holdfast status` does.
+
+TEXTFILE receives the metrics for the node exporter.
+"""
+
+import json
+import re
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from holdfast.core.contract.probes import PROBES_FILE, SEVERITY, Reading, State
+from holdfast.host import files
+from holdfast.host.health import collect_readings
+
+# The value of the state metric for a member whose reading is not available.
+UNAVAILABLE = -1
+NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
+
+
+def format_metrics(member_readings: Mapping[str, Reading], is_vital: Mapping[str, bool]) -> Iterator[str]:
+    """Yield the lines of the exporter's text file."""
+    for member, reading in member_readings.items():
+        labels = {"member": member, "vital": str(is_vital[member]).lower()}
+        # A state's value is its rank by severity.
+        yield format_sample("state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
+        if reading.role:
+            yield format_sample("role", labels | {"role": reading.role})
+        if reading.state is not State.OK:
+            yield format_sample(
+                "reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy}
+            )
+        for code, text in reading.warnings.items():
+            yield format_sample("warning", labels | {"code": code.name, "warning": text})
+        for name, fact in reading.facts.items():
+            if NUMBER.fullmatch(fact):
+                yield format_sample("fact", labels | {"fact": name}, fact)
+
+
+def format_sample(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
+    """Return one sample in Prometheus's text format."""
+    printable_labels = {
+        key: "".join(character if character.isprintable() else " " for character in text)
+        for key, text in labels.items()
+    }
+    label_text = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in printable_labels.items())
+    return f"holdfast_member_{name}{{{label_text}}} {value}\n"
+
+
+def list_problems(member_readings: Mapping[str, Reading]) -> list[str]:
+    """Return one sentence for every member that is degraded or down."""
+    problem_states = (State.DEGRADED, State.DOWN)
+    return [
+        f"{member} is {reading.state}: {reading.reason}"
+        for member, reading in member_readings.items()
+        if reading.state in problem_states
+    ]
+
+
+def main(probes_path: str, textfile_path: str) -> None:
+    """Probe once and write the metrics. Problems that are new since the last run also go to the journal."""
+    probe_entries = json.loads(Path(probes_path).read_text())
+    member_readings = collect_readings(probe_entries)
+    is_vital = {entry["member"]: entry["vital"] for entry in probe_entries}
+    files.replace(Path(textfile_path), "".join(format_metrics(member_readings, is_vital)))
+    problems_file = Path(f"{textfile_path}.complaints")
+    previous_problems = problems_file.read_text().splitlines() if problems_file.exists() else []
+    for problem in list_problems(member_readings):
+        if problem not in previous_problems:
+            print(problem)
+    files.replace(problems_file, "\n".join(list_problems(member_readings)))
+
+
+if __name__ == "__main__":
+    main(PROBES_FILE, sys.argv[1])

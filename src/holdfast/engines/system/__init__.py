@@ -1,0 +1,1 @@
+"""What every host has: the operating system, firewall, internal certificates, WireGuard, hardware checks."""

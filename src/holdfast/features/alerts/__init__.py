@@ -1,0 +1,1 @@
+"""``holdfast alert``: list the firing alerts, and test their delivery."""

@@ -1,0 +1,1 @@
+"""``holdfast app export``: download an application's database and files."""

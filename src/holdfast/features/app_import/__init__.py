@@ -1,0 +1,1 @@
+"""``holdfast app import``: load an existing site's dump and uploads."""

@@ -1,0 +1,1 @@
+"""The part of an import that runs on the cluster's servers."""

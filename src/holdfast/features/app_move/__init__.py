@@ -1,0 +1,1 @@
+"""``holdfast app move``: move a WordPress site into a cluster."""

@@ -1,0 +1,1 @@
+"""``holdfast check security``: vulnerabilities, open ports, logins and TLS."""

@@ -1,0 +1,1 @@
+"""The test, run on a server, of whether off-site backups can be destroyed."""

@@ -1,0 +1,1 @@
+"""``holdfast show design``: the design document."""

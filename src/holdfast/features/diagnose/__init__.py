@@ -1,0 +1,1 @@
+"""``holdfast diagnose``: explain present trouble or a past outage."""

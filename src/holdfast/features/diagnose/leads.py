@@ -1,0 +1,369 @@
+"""Choose the most likely cause of the present trouble, from the data that `examination.py` has collected.
+
+A *lead* is a finding that may explain the trouble, and its *weight* is a score on the scale in
+`core/contract/hooks/diagnosis.py`. The *onset* is the time at which requests began to fail or slow down. A *stage* is
+a position on the path of a request, numbered from the edge inward. A log *template* stands for all log lines that
+differ only in their values.
+
+No rule here is specific to one fault. A lead weighs more if it was measured directly, lies at a later stage, or began
+close to the onset. The small numbers that are added to weights only rank leads of similar strength.
+"""
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from holdfast.common.grouping import group_by_key
+from holdfast.core.contract.hooks.diagnosis import (
+    DECISIVE,
+    EFFECT,
+    HOST_DOWN,
+    NEW_ERROR,
+    SATURATED,
+    SICK_SERVICE,
+    UNSAFE,
+    UNUSUAL,
+    Lead,
+    Verdict,
+    rank_leads,
+)
+from holdfast.core.contract.hooks.inspection import Stage, Strength
+from holdfast.core.contract.hooks.log_templates import Severity
+from holdfast.core.contract.hooks.traffic import Traffic
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Reading, State
+from holdfast.core.design.design import Design
+from holdfast.core.status.status import UNREACHABLE
+from holdfast.features.diagnose.examination import (
+    CHANGE_HORIZON_S,
+    DEFAULT_ONSET_AGE_S,
+    ONSET_MARGIN_S,
+    Change,
+    Examination,
+    LogSummary,
+)
+from holdfast.features.diagnose.symptom import COINCIDENCE_S, MISMATCH_PENALTY, Symptom, find_symptom
+
+# The weight of a change made at the onset. A decisive measurement outweighs it only if its stage is past the router.
+CHANGE_AT_ONSET = DECISIVE + Stage.ROUTER
+# The weight of a surge of requests. It outweighs the queues that the surge causes, but not an unhealthy service.
+NEW_LOAD = SICK_SERVICE - 4
+# While no request is affected, a weak suspect is mentioned only if it has lasted this long.
+LASTING_S = 10.0
+
+_WEIGHTS_BY_STRENGTH = {Strength.DECISIVE: DECISIVE, Strength.SATURATED: SATURATED, Strength.WEAK: UNUSUAL}
+_REMEDIES = {
+    "release": "holdfast release rollback --app {component}",
+    "drift": "holdfast check drift shows the change; holdfast apply undoes it",
+    "override": "remove that file, then run systemctl daemon-reload and restart the unit",
+}
+_EDGE_LIMITS = {
+    "413": "they are larger than `max_body_size`",
+    "429": "the client exceeds `requests_per_minute` or its connection limit",
+    "507": "too little disk space is left for uploads",
+}
+# systemd logs these lines for every timer.
+_ROUTINE_LINE = re.compile(
+    r"^(Starting|Finished|Created slice) |Deactivated successfully|Consumed .* CPU time|unmet condition"
+)
+# A server logs these lines when a client, often a health check, has given up. They are effects, never causes.
+_HANG_UP = re.compile(
+    r"(?i)reset by peer|broken ?pipe|\beof\b|eoferror|aborted connection|to client lost|closed the connection"
+)
+
+
+def weigh_leads(design: Design, examination: Examination) -> Verdict:
+    """Return the most likely cause, if any lead weighs enough, and the other leads in order of relevance."""
+    traffic = examination.status.traffic
+    symptom = find_symptom(design, examination)
+    leads = _merge_hosts(
+        (
+            *_weigh_members(symptom, examination),
+            *_weigh_suspects(symptom, examination),
+            *_weigh_logs(symptom, examination.logs),
+            *_weigh_changes(symptom, examination),
+            *_weigh_surges(symptom, traffic),
+            *_weigh_refusals(traffic),
+            *_weigh_unreachable_vip(design, traffic),
+        )
+    )
+    has_affected_requests = any(application.shared_troubles for application in traffic)
+    min_cause_weight = EFFECT - MISMATCH_PENALTY if has_affected_requests else EFFECT
+    cause = leads.pop(0) if leads and leads[0].weight >= min_cause_weight else None
+    return Verdict(cause, tuple(sorted(leads, key=_is_effect)), symptom.components)
+
+
+def _is_effect(lead: Lead) -> bool:
+    """Return whether a lead says little more than the symptoms do, such as a queue in front of the application."""
+    return lead.kind in ("member", "measurement") and lead.stage <= Stage.ROUTER and lead.weight < NEW_ERROR
+
+
+def _merge_hosts(leads: Iterable[Lead]) -> list[Lead]:
+    """Return the leads, heaviest first. Leads whose summaries differ only in host and numbers are merged."""
+
+    def strip_host_and_numbers(lead: Lead) -> str:
+        host = re.escape(lead.hosts[0]) if lead.hosts else "$"
+        # A number that is part of a name, an address or a path is kept.
+        return re.sub(rf"\b{host}\b|(?<![\w.:/-])\d+(\.\d)?(?![\w.:/-])", "", lead.summary)
+
+    return [
+        replace(group[0], hosts=tuple(dict.fromkeys(host for lead in group for host in lead.hosts)))
+        for group in group_by_key((strip_host_and_numbers(lead), lead) for lead in rank_leads(leads)).values()
+    ]
+
+
+def _weigh_members(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    status = examination.status
+    for violation in status.violations:
+        command = "keep the evidence before anything is changed: holdfast status -o json"
+        yield Lead(UNSAFE, "member", Stage.DATABASE, (), f"SAFETY VIOLATED: {violation}", (), command)
+    for member, reading in status.members:
+        stage, hosts = symptom.stage_of(member.component), (member.host,)
+        if reading.facts == UNREACHABLE:
+            command = f"check the power and the network of {member.host}; see holdfast runbook"
+            summary = f"host {member.host} does not answer"
+            yield Lead(_weigh_lost_host(symptom), "member", Stage.HOST, hosts, summary, (reading.reason,), command)
+        elif reading.state is not State.OK:
+            # Quote the log only if a cause was found on the host, such as a stopped unit. Otherwise the line may be
+            # minutes old, and `_weigh_logs` reports the current errors.
+            reason, _, log_line = reading.reason.partition("; its log says: ")
+            quote = log_line if reading.has_cause else ""
+            summary = f"{member.name} is {reading.state}: {reason}" + (f"; its log says: {quote}" if quote else "")
+            weight = _weigh_member(symptom, examination, member, reading)
+            yield Lead(weight, "member", stage, hosts, summary, (), reading.remedy)
+
+
+def _weigh_lost_host(symptom: Symptom) -> int:
+    """Return the weight of an unreachable host.
+
+    The cluster can serve without one host. If requests keep failing, they probably do so for another reason.
+    """
+    if symptom.onset_age_s is None:
+        return HOST_DOWN
+    return DECISIVE - 1 if symptom.is_slow or symptom.onset_age_s <= COINCIDENCE_S else NEW_ERROR
+
+
+def _weigh_member(symptom: Symptom, examination: Examination, member: Member, reading: Reading) -> int:
+    status = examination.status
+    engine, stage = symptom.design.components[member.component], symptom.stage_of(member.component)
+    has_healthy_leader = any(
+        other.component == member.component and peer.state is State.OK and peer.role in engine.leading.roles
+        for other, peer in status.members
+    )
+    # An unknown state proves nothing, because a probe times out whenever its host is busy.
+    is_certain = reading.state in (State.DOWN, State.DEGRADED) and not reading.minor_failed_units
+    has_lost_peer = reading.state is State.DEGRADED and any(peer.facts == UNREACHABLE for _, peer in status.members)
+    # The edge, applications and routers also fail whenever a service that they depend on fails, so their failure
+    # counts as independent only if a cause was found on their host.
+    is_independent = reading.has_cause or ((stage > Stage.ROUTER or engine.kind == "dcs") and not has_lost_peer)
+    if not (is_certain and is_independent):
+        # An application or edge that is degraded, but not down, usually has a fault of its own.
+        is_own_fault = is_certain and stage <= Stage.APPLICATION and reading.state is State.DEGRADED
+        weight = NEW_ERROR if is_own_fault else EFFECT
+    elif has_healthy_leader and symptom.onset_age_s and not _has_failed_at_onset(symptom, examination, member):
+        # The component still has a healthy leader, so this member's failure hardly affects requests.
+        weight = EFFECT + stage
+    else:
+        weight = SICK_SERVICE + stage
+    return weight - symptom.penalty_for(member.component)
+
+
+def _has_failed_at_onset(symptom: Symptom, examination: Examination, member: Member) -> bool:
+    """Return whether a member began to log errors at the onset. It may have been the leader until then."""
+    return any(
+        Member(log.component, log.host) == member
+        and log.severity is Severity.ERROR
+        and symptom.is_at_onset(log.first_age_s)
+        and _is_novel(symptom, log)
+        for log in examination.logs
+    )
+
+
+def _weigh_suspects(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    """Yield the suspects: the possible causes that the components' own measurements have found."""
+    for member, inspection, observation in examination.observations:
+        for suspect in observation.suspects:
+            stage = inspection.stage if suspect.stage is None else suspect.stage
+            weight = _WEIGHTS_BY_STRENGTH[suspect.strength]
+            if suspect.strength is Strength.SATURATED:
+                if stage <= Stage.APPLICATION:
+                    # A queue at the application is usually the effect of a slow service that it depends on.
+                    weight = EFFECT
+                if not symptom.is_slow:
+                    weight -= MISMATCH_PENALTY
+                if symptom.is_absent:
+                    weight = UNUSUAL + 10
+            is_usually_brief = stage in (Stage.APPLICATION, Stage.OUTSIDE, Stage.HOST)
+            is_brief = is_usually_brief if suspect.age_s is None else suspect.age_s < LASTING_S
+            if suspect.strength is Strength.WEAK:
+                if is_brief and symptom.is_absent:
+                    continue
+                if stage is Stage.DATABASE and suspect.age_s and symptom.onset_age_s and symptom.is_slow:
+                    # While requests are slow, a slow session is a possible cause if there is no better one.
+                    weight = EFFECT - MISMATCH_PENALTY
+            if symptom.is_at_onset(suspect.age_s):
+                weight += 3
+            weight += stage - symptom.penalty_for(member.component)
+            texts = suspect.summary, suspect.evidence, suspect.next_command
+            yield Lead(weight, "measurement", stage, (member.host,), *texts, suspect.age_s)
+
+
+def _weigh_logs(symptom: Symptom, logs: Iterable[LogSummary]) -> Iterator[Lead]:
+    """Yield a lead for each log template that is new or much more frequent since the onset."""
+    groups = group_by_key(((log.source, re.sub(r"\d+", "", log.message)), log) for log in logs)
+    for group in groups.values():
+        log = _sum_over_hosts(group)
+        stage = symptom.stage_of(log.component)
+        is_noise = _ROUTINE_LINE.search(log.message) or (
+            stage is not Stage.APPLICATION and _HANG_UP.search(log.message)
+        )
+        if is_noise or not _is_novel(symptom, log):
+            continue
+        if (weight := _weigh_log(symptom, log, stage)) is not None:
+            minutes = max(log.first_age_s, 0) / 60 + 2
+            command = f"holdfast logs --host {log.host} --unit {shlex.quote(log.source)} --since {minutes:.0f}m"
+            if log.source.startswith("/"):
+                command = f"holdfast host exec {log.host} -- tail {shlex.quote(log.source)}"
+            summary = f"{log.source.removesuffix('.service')} logs: {log.message}"
+            evidence = (f"{log.count} times" if log.count > 1 else "once",)
+            hosts = tuple(dict.fromkeys((log.host, *(other.host for other in group))))
+            yield Lead(weight, "log", stage, hosts, summary, evidence, command, log.first_age_s)
+
+
+def _sum_over_hosts(logs: list[LogSummary]) -> LogSummary:
+    """Merge the hosts' summaries of one template. The result names the host that logged the most lines."""
+    return replace(
+        max(logs, key=lambda log: log.count),
+        count=sum(log.count for log in logs),
+        first_age_s=max(log.first_age_s for log in logs),
+        last_age_s=min(log.last_age_s for log in logs),
+        earlier_rate=sum(log.earlier_rate for log in logs),
+        pause_s=min((log.pause_s for log in logs if log.pause_s is not None), default=None),
+    )
+
+
+def _is_novel(symptom: Symptom, log: LogSummary) -> bool:
+    """Return whether a template is new, much more frequent than before the onset, or back after a long pause."""
+    period_s = (symptom.onset_age_s or DEFAULT_ONSET_AGE_S) + ONSET_MARGIN_S
+    rate = log.count / period_s
+    if log.pause_s is None:
+        # No such line was found before the onset. That is significant only if enough of the earlier log was read:
+        # five minutes, or enough to expect two such lines at the present rate.
+        return log.baseline_s >= 300 or log.baseline_s * rate >= 2
+    # At the present rate, at least four lines would have been logged during the pause.
+    has_resumed = log.pause_s >= 20 and log.pause_s * rate >= 4
+    is_more_frequent = rate >= 4 * log.earlier_rate
+    was_long_absent = log.pause_s >= 10 * period_s
+    return (log.count >= 3 and (has_resumed or is_more_frequent)) or was_long_absent
+
+
+def _weigh_log(symptom: Symptom, log: LogSummary, stage: Stage) -> int | None:
+    """Return the weight of a novel template; None if it is of no interest."""
+    span_s = log.first_age_s - log.last_age_s
+    # The lines are still coming if the latest one is at most 10 s, or three average intervals, old.
+    is_ongoing = log.count >= 3 and log.last_age_s <= max(10, 3 * span_s / log.count)
+    if stage is Stage.ROUTER and (log.severity < Severity.ERROR or symptom.onset_age_s is None):
+        return None
+    if symptom.onset_age_s is None:
+        return UNUSUAL + log.severity if is_ongoing and log.severity > Severity.PLAIN else None
+    is_at_onset = symptom.is_at_onset(log.first_age_s)
+    if log.severity is Severity.PLAIN:
+        return UNUSUAL - symptom.penalty_for(log.component) if is_at_onset else None
+    adjustments = (
+        # A router's errors are mostly about failures of other members.
+        {Stage.ROUTER: -8, Stage.HOST: 0}.get(stage, stage),
+        0 if is_ongoing else -10,
+        0 if log.severity is Severity.ERROR else -4,
+        0 if is_at_onset else -3,
+        # An error that makes requests fail is logged about once for each failed request.
+        0 if log.count >= symptom.affected_count / 4 else -5,
+    )
+    return NEW_ERROR + sum(adjustments) - symptom.penalty_for(log.component)
+
+
+def _weigh_changes(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    """Yield leads for changes before the onset, and for manual edits (drift) and unit overrides still in place."""
+    onset_age_s = symptom.onset_age_s
+    new_errors = (log for log in examination.logs if log.severity is Severity.ERROR and log.pause_s is None)
+    first_error_age_s = max((log.first_age_s for log in new_errors if log.count >= 3), default=0.0)
+    for change in examination.changes:
+        is_still_in_place = change.kind in ("drift", "override")
+        penalty = symptom.penalty_for(change.component)
+        before_onset_s = change.age_s - (onset_age_s or 0)
+        # The older the onset, the less exactly it is known.
+        tolerance_s = COINCIDENCE_S + (onset_age_s or 0) / 8
+        # Restarts and file edits are frequent and take effect at once, so they count only shortly before the onset.
+        horizon_s = 3 * tolerance_s if change.kind in ("start", "edit") else CHANGE_HORIZON_S
+        if not is_still_in_place and (onset_age_s is None or not -tolerance_s <= before_onset_s <= horizon_s):
+            continue
+        # Drift or an override takes effect only when its unit is restarted, so allow more time until the onset.
+        max_delay_s = 2 * tolerance_s if is_still_in_place else tolerance_s
+        is_at_onset = onset_age_s is not None and -tolerance_s <= before_onset_s <= max_delay_s
+        # Log lines have exact times. A change after the first errors may be an attempt at a repair.
+        is_at_onset = is_at_onset and change.age_s >= first_error_age_s - 2 * COINCIDENCE_S
+        effects = tuple(_find_effects(change, examination)) if is_still_in_place else ()
+        if effects or (is_at_onset and change.kind in _REMEDIES):
+            weight = CHANGE_AT_ONSET - 3 * penalty
+        elif is_at_onset:
+            weight = EFFECT - 10 if change.kind == "start" else EFFECT - 9
+        elif is_still_in_place:
+            # The change is older than the onset, but may have done harm only now, under load or after a restart.
+            weight = (EFFECT + 2 if onset_age_s and before_onset_s <= CHANGE_HORIZON_S else UNUSUAL) - penalty
+        else:
+            weight = -round(abs(before_onset_s))
+        subject = f"{change.component}: " if change.kind == "release" else ""
+        stage, summary = symptom.stage_of(change.component), subject + change.description
+        timing = ("the trouble began at about the same time",) if is_at_onset else ()
+        remedy = _REMEDIES.get(change.kind, "holdfast show history").format(component=change.component)
+        yield Lead(weight, "change", stage, (change.host,), summary, (*timing, *effects[:2]), remedy, change.age_s)
+
+
+def _find_effects(change: Change, examination: Examination) -> Iterator[str]:
+    """Yield the likely effects of a change: suspects that name the overridden unit, and an unhealthy member."""
+    # The description of an override begins with the name of its unit.
+    subject = f"{change.description.split()[0]} on {change.host} "
+    for _, _, observation in examination.observations:
+        yield from (suspect.summary for suspect in observation.suspects if suspect.summary.startswith(subject))
+    member = Member(change.component, change.host)
+    reading = dict(examination.status.members).get(member)
+    if reading and reading.state is not State.OK and change.age_s <= CHANGE_HORIZON_S:
+        yield f"{member.name} is {reading.state}"
+
+
+def _weigh_refusals(traffic: Iterable[Traffic]) -> Iterator[Lead]:
+    """Yield a lead for each limit at which the edge refuses requests, without passing them to any server."""
+    for application in traffic:
+        for trouble in application.troubles:
+            if not trouble.servers and trouble.statuses and (limit := _EDGE_LIMITS.get(trouble.statuses[0])):
+                summary = f"the edge itself refuses requests to {application.application}: {limit}"
+                yield Lead(SICK_SERVICE, "measurement", Stage.EDGE, (), summary, (), "holdfast runbook")
+
+
+def _weigh_unreachable_vip(design: Design, traffic: Iterable[Traffic]) -> Iterator[Lead]:
+    if any(application.is_unreachable for application in traffic):
+        summary = f"requests have stopped arriving, and this computer cannot connect to {design.spec.edge.vip} either"
+        command = "check the route to that address, and the firewalls of the provider and of the hosts"
+        yield Lead(SATURATED, "measurement", Stage.EDGE, (), summary, (), command)
+
+
+def _weigh_surges(symptom: Symptom, traffic: Iterable[Traffic]) -> Iterator[Lead]:
+    """Yield a lead for each application that has a surge of requests, or a new client that sends a large share.
+
+    Such a client matters even without a surge, because a few slow requests can occupy all workers.
+    """
+    command = "the edge's option `requests_per_minute` limits each client; see holdfast runbook"
+    for application in traffic:
+        client, share = application.new_client or ("", 0.0)
+        source = f"{share * 100:.0f} % come from {client}, which sent few or none before"
+        if application.is_surging and application.usual_rate:
+            factor = application.rate / application.usual_rate
+            summary = f"{application.application} gets {factor:.0f} times as many requests as before"
+            summary = f"{summary}; {source}" if client else summary
+        elif client and application.shared_troubles:
+            summary = f"of the requests to {application.application}, {source}"
+        else:
+            continue
+        weight_in_trouble = NEW_LOAD if symptom.is_slow else NEW_LOAD - MISMATCH_PENALTY
+        weight = weight_in_trouble if symptom.onset_age_s else UNUSUAL
+        yield Lead(weight, "surge", Stage.EDGE, (), summary, (), command)

@@ -1,0 +1,1 @@
+"""The collectors of a diagnosis that run on servers."""

@@ -1,0 +1,104 @@
+"""Summarize the trouble that a diagnosis has to explain: which requests are affected, how, and since when.
+
+The *onset* is the time at which requests began to fail or slow down.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from holdfast.core.contract.hooks.inspection import Stage
+from holdfast.core.contract.hooks.traffic import Outcome, Traffic, Trouble
+from holdfast.core.design.design import Design
+from holdfast.features.diagnose.examination import Examination, find_onset_age_s
+
+# The weight that a possible cause loses if it does not fit the symptom: the affected requests do not depend on its
+# component, or it explains slow requests whereas the requests fail at once.
+MISMATCH_PENALTY = 15
+# An event coincides with the onset if the two are at most this far apart. The onset is known to a few seconds.
+COINCIDENCE_S = 15.0
+
+_STAGES_BY_KIND = {
+    "edge": Stage.EDGE,
+    "app": Stage.APPLICATION,
+    "database": Stage.DATABASE,
+    "cache": Stage.CACHE,
+    "files": Stage.FILES,
+}
+_GATEWAY_ERRORS = frozenset({"502", "503", "504"})
+
+
+@dataclass(frozen=True, slots=True)
+class Symptom:
+    """The trouble that a diagnosis has to explain.
+
+    - ``onset_age_s``: how long ago the onset was; None if no request is affected.
+    - ``components``: the components that the affected requests depend on.
+    - ``is_slow``: whether slowness could explain the trouble. This is also true if no request is affected.
+    - ``affected_count``: the number of requests that the most frequent problem has affected.
+    - ``has_other_signs``: whether the cluster is not serving, or gets far fewer requests than usual.
+    """
+
+    design: Design
+    onset_age_s: float | None
+    components: frozenset[str]
+    is_slow: bool
+    affected_count: int
+    has_other_signs: bool
+
+    @property
+    def is_absent(self) -> bool:
+        """Whether there is no sign of trouble at all."""
+        return self.onset_age_s is None and not self.has_other_signs
+
+    def stage_of(self, component: str) -> Stage:
+        """Return a component's position on the path of a request; `Stage.HOST` if it handles no requests."""
+        engine = self.design.components.get(component)
+        if engine is None or engine.system or not engine.vital:
+            return Stage.HOST
+        return _STAGES_BY_KIND.get(engine.kind, Stage.ROUTER)
+
+    def penalty_for(self, component: str) -> int:
+        """Return `MISMATCH_PENALTY` if the affected requests do not depend on a component, and otherwise 0."""
+        return 0 if component in self.components else MISMATCH_PENALTY
+
+    def is_at_onset(self, age_s: float | None) -> bool:
+        """Return whether an event that happened ``age_s`` ago coincides with the onset."""
+        return bool(self.onset_age_s and age_s and abs(age_s - self.onset_age_s) <= COINCIDENCE_S)
+
+
+def find_symptom(design: Design, examination: Examination) -> Symptom:
+    """Return the symptom that the request statistics of an examination show."""
+    traffic = examination.status.traffic
+    troubles = [trouble for application in traffic for trouble in application.shared_troubles]
+    return Symptom(
+        design,
+        onset_age_s=find_onset_age_s(traffic),
+        components=_find_involved_components(design, traffic),
+        is_slow=not troubles or any(map(_is_sign_of_slowness, troubles)),
+        affected_count=max((trouble.count for trouble in troubles), default=0),
+        # The access log does not show all trouble: a request that hangs is not logged yet, and the load balancer
+        # hides the failure of one application server.
+        has_other_signs=not examination.status.serving or any(application.has_dropped for application in traffic),
+    )
+
+
+def _is_sign_of_slowness(trouble: Trouble) -> bool:
+    """Return whether requests are slow, hang, or end in a gateway error, as they do behind an overloaded server."""
+    is_wrong_answer = trouble.outcome in (Outcome.FAILED, Outcome.REFUSED, Outcome.REDIRECTED)
+    return not is_wrong_answer or not _GATEWAY_ERRORS.isdisjoint(trouble.statuses)
+
+
+def _find_involved_components(design: Design, traffic: Iterable[Traffic]) -> frozenset[str]:
+    """Return the components that the requests of the affected applications depend on; all if none is affected."""
+    affected = {
+        design.member_name_for(application.application) for application in traffic if application.shared_troubles
+    }
+    if not affected:
+        return frozenset(design.components)
+    used = {binding.server.component for binding in design.bindings if binding.client.component in affected}
+    shared = {
+        name
+        for name, component in design.components.items()
+        if component.vital and (component.kind == "edge" or component.kind not in _STAGES_BY_KIND)
+    }
+    return frozenset(affected | used | shared)

@@ -1,0 +1,1 @@
+"""``holdfast check drift``: what was changed on the servers by hand."""

@@ -1,0 +1,1 @@
+"""``holdfast check go-live``: the checklist for going live."""

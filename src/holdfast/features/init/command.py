@@ -1,0 +1,201 @@
+"""The ``init`` command: write a first cluster file, for the project in a folder or from the user's needs."""
+
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.options import FileOption
+from holdfast.cli.terminal import on_interrupt, read_answer
+from holdfast.common.errors import Exit, UsageError
+from holdfast.config.fields import FieldError, check_address, check_app_domain, check_network, quote_input
+from holdfast.core.opening import CLUSTER_FILE
+from holdfast.features.init.backup_option import BACKUP_URL_FORMS, HOST_KEYS_FILE, read_backup_destination
+from holdfast.features.init.compose.steps import translate_compose_files
+from holdfast.features.init.interview import interview
+from holdfast.features.init.new_files import refuse_links
+from holdfast.features.init.planning.answers import Answers
+from holdfast.features.init.planning.first_file import BACKUP_KEY_FILE, LAB_VIP, TOKEN_FILE, Servers, lab_servers
+from holdfast.features.init.planning.prices import PRICES_FILE, load_prices
+from holdfast.features.init.planning.reading import ANSWERS_FILE, interpret_answers, load_answers, validate_answer
+from holdfast.features.init.project.steps import (
+    Destination,
+    ProjectKind,
+    find_compose_file,
+    recognise_project,
+    refuse_existing_file,
+    write_project_files,
+)
+from holdfast.features.init.steps import plan_first_file
+
+
+def init(
+    servers: Annotated[
+        list[str] | None,
+        typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS. Without any, a lab's machines are used."),
+    ] = None,
+    vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
+    standby: Annotated[
+        list[str] | None, typer.Option("--standby", help="A server at a second site. May be repeated.")
+    ] = None,
+    public: Annotated[
+        list[str] | None, typer.Option("--public", help="A server's public address. Give it once for each server.")
+    ] = None,
+    subnet: Annotated[str, typer.Option("--network", help="The servers' subnet, if it is not a /24.")] = "",
+    answers: Annotated[
+        Path | None, typer.Option("--answers", help=f"A file with answers, instead of {ANSWERS_FILE}; - for stdin.")
+    ] = None,
+    answer: Annotated[
+        list[str] | None, typer.Option("--answer", "-a", help="Give or change one answer: data=5GB. May be repeated.")
+    ] = None,
+    ask: Annotated[bool, typer.Option("--ask", help="Go through the planner's questions.")] = False,
+    compose: Annotated[
+        list[Path] | None, typer.Option("--compose", help="Translate this Compose file. Repeat it for overrides.")
+    ] = None,
+    domain: Annotated[str, typer.Option("--domain", help="The DNS name of the project's site.")] = "",
+    backup: Annotated[str, typer.Option("--backup", help=f"Off-site storage for backups: {BACKUP_URL_FORMS}.")] = "",
+    kind: Annotated[
+        ProjectKind | None, typer.Option("--kind", help="How to run a project that could run in several ways.")
+    ] = None,
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Write a first cluster file for the project in this folder, or plan a cluster from your needs.
+
+    It recognises Django, Node, Laravel, WordPress, other PHP sites, a Dockerfile and a Compose file, and asks only
+    for servers, domain and backup storage. It runs none of the project's code and changes none of its files. It exits
+    with 7 if something in the project will not work on a cluster.
+
+    Without a project, or with --ask, --answer or --answers, it asks what you need and recommends a design with its
+    price. If Holdfast does not suit your needs, it says why and exits with 7. Your answers are kept in answers.yaml.
+    A cluster file that you have edited or applied is never overwritten.
+    """
+    wants_planner = answers or answer or ask
+    if wants_planner and (compose or kind or domain or backup):
+        raise UsageError("--compose, --kind, --domain and --backup cannot be used with --ask, --answer or --answers")
+    # These files are read before they are written.
+    refuse_links(file.parent, (file.name, ANSWERS_FILE, PRICES_FILE, TOKEN_FILE, BACKUP_KEY_FILE, HOST_KEYS_FILE))
+    project = None
+    # Answers saved by an earlier run take precedence over a project in the folder, unless --kind is given.
+    if not (compose or wants_planner) and (kind or not (file.parent / ANSWERS_FILE).exists()):
+        project, kind = recognise_project(file, kind)
+        compose = [file.parent / find_compose_file(project)] if kind is ProjectKind.COMPOSE else None
+    if compose or kind:
+        refuse_existing_file(file)
+        if not servers and sys.stdin.isatty():
+            servers, vip, domain, backup = _ask_for_destination(vip, domain, backup)
+    elif domain or backup:
+        raise UsageError(f"--domain and --backup need a project, but init recognises none in {file.resolve().parent}")
+    given_servers = _with_network_options(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
+    with _as_usage_error("--domain"):
+        domain = check_app_domain(domain) if domain else ""
+    offsite = read_backup_destination(backup, file.parent)
+    if compose:
+        lab_address = LAB_VIP if project and not given_servers else ""
+        will_work = translate_compose_files(compose, file, given_servers, domain, offsite, lab_address)
+    elif project and kind:
+        will_work = write_project_files(project, kind, file, Destination(given_servers, domain, offsite))
+    else:
+        will_work = _plan_from_answers(file, given_servers, _read_answers(file, answers, answer or ()), ask)
+    if not will_work:
+        raise typer.Exit(Exit.UNFIT)
+
+
+def _ask_for_destination(vip: str, domain: str, backup: str) -> tuple[list[str], str, str, str]:
+    """Return (servers, floating address, domain, backup storage), prompting for the values that are missing."""
+    with on_interrupt("nothing is written"):
+        servers = read_answer("Your servers' addresses (Enter for a lab)").replace(",", " ").split()
+        if len(servers) > 1:
+            vip = vip or read_answer("A free address that floats between them (Enter for none)")
+        if servers:
+            domain = domain or read_answer("The site's domain (Enter to set it later)")
+            backup = backup or read_answer(
+                f"Backup storage, as {BACKUP_URL_FORMS} (Enter to keep backups on the servers)"
+            )
+    return servers, vip, domain, backup
+
+
+def _plan_from_answers(file: Path, servers: Servers | None, answers: Answers | None, ask: bool) -> bool:
+    """Plan a cluster from the user's answers, asking for them if needed. Return whether Holdfast suits the user."""
+    prices = load_prices(file)
+    has_input = answers or servers or file.exists()
+    if ask or (not has_input and sys.stdin.isatty()):
+        answers = interview(dict(answers.texts) if answers else {}, prices)
+    return plan_first_file(file, answers, prices, servers)
+
+
+def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str]) -> Answers | None:
+    """Return the answers from a file, overridden by the --answer options; None if neither is given."""
+    saved_answers = load_answers(file, answers_file)
+    answer_texts = dict(saved_answers.texts) if saved_answers else {}
+    for option in options:
+        key, separator, text = option.partition("=")
+        if not separator:
+            raise UsageError(f"--answer {quote_input(option)}: write it as KEY=ANSWER, such as data=5GB")
+        with _as_usage_error(f"--answer {key}:"):
+            answer_texts[key.strip()] = validate_answer(key.strip(), text)
+    # Each answer has been validated on its own, but the chosen database may not suit the chosen software.
+    with _as_usage_error("--answer database:"):
+        return interpret_answers(answer_texts) if options else saved_answers
+
+
+@contextmanager
+def _as_usage_error(prefix: str, hint: str = "") -> Iterator[None]:
+    """Turn a FieldError into a UsageError that begins with ``prefix``. ``hint`` is used if the error has none."""
+    try:
+        yield
+    except FieldError as error:
+        raise UsageError(f"{prefix} {error}; {error.hint or hint}".removesuffix("; ")) from None
+
+
+def parse_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers | None:
+    """Parse the servers given on the command line. Unnamed servers get the default names of lab machines."""
+    if not hosts:
+        if vip or standby:
+            raise UsageError("--vip and --standby need the servers of the main site: holdfast init ADDRESS...")
+        return None
+    lab = lab_servers(len(hosts), len(standby))
+    main_hosts = _parse_hosts(hosts, lab.hosts)
+    vip_address = _parse_address(vip) if vip else ""
+    return Servers(main_hosts, vip_address, _parse_hosts(standby, lab.standby))
+
+
+def _parse_hosts(servers: Sequence[str], default_names: Iterable[str]) -> Mapping[str, str]:
+    addresses: dict[str, str] = {}
+    for server in servers:
+        name, _, address_text = server.rpartition("=")
+        name = name or next(candidate for candidate in default_names if candidate not in addresses)
+        if name in addresses:
+            raise UsageError(f"{server}: give each server a name of its own, as NAME=ADDRESS")
+        addresses[name] = _parse_address(address_text)
+    return addresses
+
+
+def _parse_address(text: str) -> str:
+    with _as_usage_error("each address", "to name a server, write NAME=ADDRESS"):
+        return check_address(text)
+
+
+def _with_network_options(servers: Servers | None, public: Sequence[str], subnet: str) -> Servers | None:
+    """Return the servers with their public addresses and subnet.
+
+    Raises UsageError if the options are invalid, or if the servers are not in one /24 and no subnet is given.
+    Servers without a private network are connected through a tunnel, so they need no common subnet.
+    """
+    names = [*servers.hosts, *servers.standby] if servers else []
+    if len(public) not in (0, len(names)) or (subnet and not servers):
+        raise UsageError("--network and --public need the servers' addresses, and each server needs its own --public")
+    if servers and servers.network.prefixlen < 24 and not (subnet or servers.tunnelled):
+        raise UsageError(
+            "these servers may be in different subnets, and a floating address moves only within one. A server in "
+            "another building belongs under --standby. If the servers do share one subnet or a cloud's network, "
+            f"name it: --network {servers.network}"
+        )
+    with _as_usage_error("--network"):
+        public_addresses = dict(zip(names, map(_parse_address, public), strict=False))
+        if not servers:
+            return None
+        return replace(servers, public=public_addresses, subnet=check_network(subnet) if subnet else "")

@@ -1,0 +1,1 @@
+"""``holdfast join``: fetch a cluster's state to this computer."""

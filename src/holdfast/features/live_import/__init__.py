@@ -1,0 +1,1 @@
+"""``holdfast app import --from``: follow an old server, and cut over."""

@@ -1,0 +1,1 @@
+"""``holdfast logs``: search and follow the logs of all hosts."""

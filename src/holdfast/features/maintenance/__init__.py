@@ -1,0 +1,1 @@
+"""``holdfast app maintenance``: the maintenance page."""

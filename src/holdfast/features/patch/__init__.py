@@ -1,0 +1,1 @@
+"""``holdfast host patch``, and scheduled patching."""

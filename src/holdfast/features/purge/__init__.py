@@ -1,0 +1,1 @@
+"""``holdfast app purge``: remove pages from the cache of the edge."""

@@ -1,0 +1,1 @@
+"""``holdfast release``: deploy an application, or roll it back."""

@@ -1,0 +1,213 @@
+"""Release and roll back. The live release changes only when a rollout starts, not when its plan is shown."""
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from holdfast.cli.terminal import confirm, on_interrupt, print_error, say, show
+from holdfast.common.errors import KnownError, UsageError
+from holdfast.config.load import load, release_of
+from holdfast.config.spec import Source, Spec
+from holdfast.core.apply.drain import undrain_members
+from holdfast.core.apply.steps import build_missing_artifacts, release_argument, require_all_hosts, store_release
+from holdfast.core.cluster import Cluster
+from holdfast.core.contract.sql import SqlTerms
+from holdfast.core.design.design import make_design
+from holdfast.core.errors import RunError
+from holdfast.core.opening import cluster_of, refuse_during_live_import, without_standby
+from holdfast.core.operation import Operation
+from holdfast.core.plan.output import plan_lines
+from holdfast.core.plan.plan import Plan
+from holdfast.features.run.steps import run_as_application
+from holdfast.state.releases import RELEASES_KEPT, Releases
+
+# The digests of an application's releases, oldest first. The last one is the live release.
+ReleaseHistory = tuple[str, ...]
+
+
+def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
+    """Release the current contents of an application's source directory, after confirmation."""
+    spec = load(file)
+    source = _select_source(file, spec, name)
+    new_source = replace(source, digest=release_of(file, spec, source))
+    old_history, app_argument = Releases.beside(file).history(source.name), release_argument(spec, source.name)
+    other_releases = (digest for digest in old_history if digest != new_source.digest)
+    history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
+    cluster = _cluster_with_release(file, spec, source.name, history, timeout_s)
+    hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
+    _roll_out(cluster, source.name, old_history, history, lambda: store_release(file, spec, new_source), hint, yes)
+
+
+def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without: Sequence[str] | None) -> None:
+    """Make an application's previous release live, or continue an interrupted rollback. Raises RunError."""
+    spec = load(file)
+    layer = _select_source(file, spec, app).name
+    releases = Releases.beside(file)
+    old_history = releases.history_before_rollback(layer)
+    history = old_history[:-1]
+    if not history:
+        raise RunError("there is no earlier release to go back to")
+    prefix = "continuing the rollback to" if releases.history(layer) == history else "the previous release is"
+    say(f"{prefix} {history[-1][:12]}")
+    hint = f"run holdfast release rollback{release_argument(spec, layer)} again to continue"
+    cluster = _cluster_with_release(file, spec, layer, history, timeout_s, without)
+    _roll_out(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
+    for host in sorted(cluster.excluded_hosts):
+        say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
+
+
+def _select_source(file: Path, spec: Spec, app: str) -> Source:
+    """Return the source of the application ``app``, or of the only application if ``app`` is empty.
+
+    Raises RunError if no layer has a source, and UsageError if ``app`` is unknown, or is empty although there are
+    several applications.
+    """
+    app_names = ", ".join(spec.sources)
+    if not spec.sources:
+        raise RunError(
+            f"{file}: no layer has a source directory; to install an application's package, run holdfast apply"
+        )
+    if app and app not in spec.sources:
+        raise UsageError(f"{file}: {app} is not a layer with a source directory; choose from: {app_names}")
+    if not app and len(spec.sources) > 1:
+        raise UsageError(f"which application? --app takes one of: {app_names}")
+    return spec.sources[app or next(iter(spec.sources))]
+
+
+def _cluster_with_release(
+    file: Path,
+    spec: Spec,
+    layer: str,
+    history: ReleaseHistory,
+    timeout_s: float,
+    without: Sequence[str] | None = None,
+) -> Cluster:
+    """Return the cluster whose design runs the last release of ``history`` in ``layer``. Raises UsageError."""
+    refuse_during_live_import(spec, layer, "a release")
+    sources = {**spec.sources, layer: replace(spec.sources[layer], digest=history[-1])}
+    return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s, without)
+
+
+def _roll_out(
+    cluster: Cluster,
+    layer: str,
+    old_history: ReleaseHistory,
+    history: ReleaseHistory,
+    prepare: Callable[[], None],
+    resume_hint: str,
+    yes: bool,
+) -> None:
+    """Show the plan, confirm, and roll out the last release of ``history``. Restore ``old_history`` on failure.
+
+    ``prepare`` runs just before the new history is saved. ``resume_hint`` is printed after an interruption.
+    """
+    releases = Releases.beside(cluster.file)
+    plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
+    require_all_hosts(plan, "nothing was released")
+    _refuse_unrelated_changes(cluster, layer, plan)
+    is_selected = False
+
+    def select_release() -> None:
+        nonlocal is_selected
+        prepare()
+        releases.set_history(layer, history)
+        is_selected = True
+
+    if plan.is_empty:
+        select_release()
+        releases.mark_live()
+        if plan.unfinished:
+            asyncio.run(cluster.apply(plan, "release"))
+            _purge_cache(cluster, layer)
+        releases.end_rollback(layer)
+        say("nothing to change: every host runs this release")
+        return
+    show(plan_lines(plan, diffs=False))
+    has_migration = any(change.is_migration for change in plan.changes)
+    if has_migration and (stall_warning := asyncio.run(_describe_migration_stall(cluster, layer))):
+        say(stall_warning)
+    spec = cluster.design.spec
+    subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
+    confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
+    build_missing_artifacts(cluster)
+    with on_interrupt(f"{resume_hint}; if `before_release` is running, it will run to completion"):
+        try:
+            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
+        except RunError as error:
+            if not is_selected or history == old_history:
+                raise
+            print_error(str(error))
+            _undo_failed_rollout(cluster, layer, old_history)
+            raise RunError(f"release {old_history[-1][:12]} is live again on every host") from None
+    _purge_cache(cluster, layer)
+    releases.end_rollback(layer)
+    releases.prune()
+    say("released. Next: holdfast status")
+
+
+def _purge_cache(cluster: Cluster, layer: str) -> None:
+    design, component = cluster.design, cluster.design.member_name_for(layer)
+    if argv := design.components[component].releases.purge_cache(design.spec.layers[layer]):
+        say("the release is live; purging the page cache")
+        exit_code = asyncio.run(run_as_application(without_standby(cluster), component, argv))
+        if exit_code != 0:
+            print_error("some old pages may be left: delete the cache in the site's admin pages")
+
+
+async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
+    """Describe how long an application's migration would block all writes; "" if its database blocks none."""
+    design = cluster.design
+    # A binding connects the application to one of its database servers. There is none if it has no database.
+    bindings = design.context_of(design.member_name_for(layer)).bindings_of(SqlTerms)
+    if not bindings:
+        return ""
+    binding = bindings[0]
+    make_probe = design.components[binding.server.component].diagnostics.migration_stall
+    if not make_probe:
+        return ""
+    probe = make_probe(design.contexts[binding.server], binding.need.account)
+    async with cluster.open_fleet() as fleet:
+        argv = probe.collect.options["argv"]
+        output = await fleet.wires[binding.host.name].run(argv, timeout_s=probe.timeout_s)
+        return probe.read(output).reason
+
+
+def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
+    app_component = cluster.design.member_name_for(layer)
+    # Other members may have changes that interrupt nothing. For example, a new worker needs a firewall rule.
+    interrupted_members = (change.member for change in plan.changes if change.is_intrusive)
+    other_members = sorted({member.name for member in interrupted_members if member.component != app_component})
+    if other_members:
+        raise RunError(f"there are other changes to make first ({', '.join(other_members)}): run holdfast apply")
+
+
+def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
+    """After a failed rollout, restore ``history`` and make its last release live again."""
+    if not history:
+        raise RunError("there is no earlier release to go back to")
+    print_error(f"going back to {history[-1][:12]}")
+    Releases.beside(cluster.file).set_history(layer, history, is_undo=True)
+    previous_cluster = _cluster_with_release(
+        cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.excluded_hosts)
+    )
+    try:
+        asyncio.run(previous_cluster.apply(asyncio.run(previous_cluster.plan()), "rollback"))
+    except KnownError:
+        asyncio.run(_undrain_application(previous_cluster, layer))
+        raise
+    Releases.beside(cluster.file).prune()
+
+
+async def _undrain_application(cluster: Cluster, layer: str) -> None:
+    """Undrain an application on all hosts, healthy or not.
+
+    If the previous release fails too, the cause lies elsewhere and may pass. The balancers' own health checks keep
+    requests from a host until then, whereas a drain would keep it out of use afterwards.
+    """
+    with suppress(KnownError):
+        async with cluster.hold_lock("rollback") as fleet:
+            members = cluster.design.members_of(cluster.design.member_name_for(layer))
+            await undrain_members(cluster.make_context(fleet), members)

@@ -1,0 +1,1 @@
+"""``holdfast remove``: take a cluster off its servers."""

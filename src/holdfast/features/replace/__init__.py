@@ -1,0 +1,1 @@
+"""``holdfast host replace``: replace dead servers, or rebuild one member."""

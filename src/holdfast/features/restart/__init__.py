@@ -1,0 +1,1 @@
+"""``holdfast app restart``: restart a layer, host by host."""

@@ -1,0 +1,1 @@
+"""``holdfast restore``: point-in-time recovery of databases, tables and files."""

@@ -1,0 +1,1 @@
+"""``holdfast runbook``: what to do about a symptom, an alert or a warning."""

@@ -1,0 +1,1 @@
+"""``holdfast secret``: applications' secrets, rotation and the recovery key."""

@@ -1,0 +1,1 @@
+"""``holdfast show``: configuration, console, history, schema and topology."""

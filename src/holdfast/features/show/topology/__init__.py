@@ -1,0 +1,1 @@
+"""The topology of a design, as text and as a picture."""

@@ -1,0 +1,1 @@
+"""``holdfast staging``: a copy of an application with its real data."""

@@ -1,0 +1,279 @@
+"""Build the staging copy of an application. The original application is called *production*.
+
+The copy is built as an ordinary application. It has its own database server, which is set up as the copy's only
+background worker.
+"""
+
+import json
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+
+from holdfast.common.domains import is_wildcard
+from holdfast.config.spec import NO_CACHE, Host, Layer, Spec
+from holdfast.core.contract.context import Binding, Context, Declaration, Need, Offer
+from holdfast.core.contract.kinds import LocalSqlTerms
+from holdfast.core.contract.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    User,
+    systemd_drop_in,
+    value_mark,
+)
+from holdfast.core.contract.programs import launcher_file
+from holdfast.core.contract.sql import SqlTerms
+from holdfast.core.contract.templates import render
+from holdfast.core.contract.thresholds import UPLOADS_REFUSED_PERCENT
+from holdfast.engines.app.background import Worker
+from holdfast.engines.app.build import build as build_application
+from holdfast.engines.app.build import database_account
+from holdfast.engines.app.build import declare as declare_application
+from holdfast.engines.app.environment import CA_FILE
+from holdfast.engines.app.recipes import DEPENDENCY_BIN_DIRS
+from holdfast.engines.app.spec import (
+    NO_DATABASE,
+    AppOptions,
+    app_data_dir,
+    app_name,
+    app_unit,
+    data_folder_path,
+    environment_file,
+    install_dir,
+    port_of,
+    program_path,
+    working_dir,
+)
+from holdfast.engines.app.units import SANDBOX
+from holdfast.engines.app.workers import workers_by_unit
+from holdfast.engines.app.writable import folders_in_code
+from holdfast.features.staging.engine.names import StagingNames
+from holdfast.state.staging_copies import StagingTerms
+
+# The resource limits of the copy's units. They give production priority, also when memory runs out.
+LIMITS = ("CPUWeight=20", "IOWeight=20", "MemoryMax=1G", "OOMScoreAdjust=500")
+# The number of PHP worker processes.
+PHP_CHILDREN = 6
+
+
+def place(spec: Spec, production: Layer) -> tuple[str, ...]:
+    """Return the host of an application's staging copy; none if the application itself no longer runs there."""
+    staging = spec.stagings.get(production.name)
+    if staging and staging.host in production.hosts and not find_obstacle(spec, production):
+        return (staging.host,)
+    return ()
+
+
+def find_obstacle(spec: Spec, production: Layer) -> str:
+    """Return why an application cannot have a staging copy, or "" if it can."""
+    options, names = AppOptions.of(production), StagingNames(production)
+    if spec.sites:
+        return "staging does not work with two sites yet"
+    if not spec.of_kind("edge"):
+        return "staging needs an `edge` layer"
+    if options.image or not options.source:
+        return f"staging needs a `source` directory, but {production.name} is a package or a container"
+    if options.clients:
+        return f"a staging copy is reached through the edge, but {production.name} is an internal service"
+    if names.member in spec.layers:
+        return f"the copy would be called {names.member}, which is the name of a layer"
+    if len(names.user) > 32:
+        return f"the copy's user {names.user} would have more than 32 characters"
+    return ""
+
+
+def production_domains(spec: Spec, production: Layer) -> tuple[str, ...]:
+    """Return the domains or addresses under which visitors reach production, the longest first."""
+    domains = [domain for domain in AppOptions.of(production).domains if not is_wildcard(domain)]
+    if domains:
+        return tuple(sorted(domains, key=len, reverse=True))
+    edge_addresses = (spec.host(host).external_address for host in spec.hosts_of("edge"))
+    return (spec.edge.visitor_host_header or next(edge_addresses),)
+
+
+def _staging_domain(spec: Spec, production: Layer) -> str:
+    return spec.stagings[production.name].domain
+
+
+def _has_database(spec: Spec, production: Layer) -> bool:
+    return bool(spec.of_kind("database")) and AppOptions.of(production).database != NO_DATABASE
+
+
+def staging_layer(spec: Spec, production: Layer) -> Layer:
+    """Return the copy as a layer. It inherits no job, cache, shared folder or user-supplied secret."""
+    names, production_options = StagingNames(production), AppOptions.of(production)
+    layer = replace(production, name=names.layer, hosts=place(spec, production), owner=production.name)
+    # The copy's domain replaces production's domains in the environment, except in mail addresses and longer names.
+    domain_pattern = "|".join(map(re.escape, production_domains(spec, production)))
+    environment = {
+        name: re.sub(rf"(?<![\w.@-])({domain_pattern})(?![\w.-])", _staging_domain(spec, production), text)
+        for name, text in production_options.environment.items()
+        # The copy listens on a port of its own.
+        if (name, text) != ("PORT", str(port_of(production)))
+    }
+    database_arguments = f"serve {names.folder}/database {names.database_port} {names.folder}/tls"
+    database = Worker(command=f"{names.program_path('serve')} {names.program_path('database')} {database_arguments}")
+    document_root = production_options.php
+    if document_root:
+        document_root = posixpath.normpath(f"{working_dir(production)}/{document_root}")
+        environment["PHP_CHILDREN"] = str(PHP_CHILDREN)
+    options = AppOptions.model_construct(
+        command=f"{names.program_path('serve')} {production_options.command or program_path(layer, 'php')}",
+        php=document_root,
+        port=names.port,
+        environment=environment,
+        # These secrets get new values, so that an intruder in the copy cannot forge production's cookies.
+        secrets=production_options.secrets,
+        workers={"database": database} if _has_database(spec, production) else {},
+        database=NO_DATABASE,
+        database_tls=production_options.database_tls,
+        cache=NO_CACHE,
+        mail="catch",
+    )
+    return replace(layer, options=options)
+
+
+def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
+    """Declare that the edge (the load balancer) may route visitors to the copy.
+
+    The copy declares a need for production's database only to get that database's description (`SqlTerms`), which
+    includes the program that runs the copy's own database server. The firewall blocks the copy's access to
+    production's database.
+    """
+    names, domain = StagingNames(production), _staging_domain(spec, production)
+    declaration = declare_application(spec, staging_layer(spec, production), host)
+    terms = StagingTerms(domain, names.password_secret, production_domains(spec, production))
+    return replace(
+        declaration,
+        offers=(Offer(terms, names.port, unauthenticated=True),),
+        needs=(*declaration.needs, Need("sql", AppOptions.of(production).database, optional=True, connects=False)),
+        ports=(names.database_port,),
+        untrusted_users=tuple(
+            replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted_users
+        ),
+    )
+
+
+def _without_fixed_uid(user: User) -> User:
+    """Return the user with ``uid=0``, which lets the system choose the UID.
+
+    An application has a fixed UID, so that its files in a shared folder have the same owner on every host. The copy
+    shares no folder, and must not take a UID that an application added later would need.
+    """
+    return replace(user, uid=0)
+
+
+def build(context: Context) -> tuple[Part, ...]:
+    """Return the parts of the copy. Its units start at once, but wait until `holdfast staging create` loads data."""
+    production, names = context.layer, StagingNames(context.layer)
+    app_context = _as_application(context)
+    properties = _unit_properties(production, app_context.layer)
+    web_unit = app_unit(app_context.layer)
+    units = (web_unit, *workers_by_unit(app_context.layer, single=False))
+    serve_script = _render(context, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT)
+    environment = environment_file(app_context.layer)
+    command_script = _render(context, "run.sh.j2", properties=SANDBOX + properties, environment=environment)
+    drop_in = _render(context, "staging.conf.j2", properties=properties)
+    return (
+        *(_without_fixed_uid(part) if isinstance(part, User) else part for part in build_application(app_context)),
+        Secret(names.password_secret, length=20),
+        Directory(names.folder, group=names.user, mode=0o750),
+        *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
+        File(names.program_path("serve"), serve_script, mode=0o755),
+        File(names.program_path("command"), command_script, mode=0o755),
+        launcher_file(names.program_path("tool"), "staging tool"),
+        File(names.config_path("staging.json"), _render_settings(context, app_context.layer)),
+        *(systemd_drop_in(unit_name, drop_in) for unit_name in units),
+        *_database_parts(app_context, names),
+        *(_php_parts(context, web_unit) if AppOptions.of(production).php else ()),
+    )
+
+
+def _render(context: Context, template: str, **values: object) -> str:
+    production = context.layer
+    values |= {"domain": _staging_domain(context.spec, production), "current": working_dir(production)}
+    return render(__package__, template, names=StagingNames(production), bin_dirs=DEPENDENCY_BIN_DIRS, **values)
+
+
+def _as_application(context: Context) -> Context:
+    """Return the context in which the copy is built like an application, but with its own database server."""
+    names = StagingNames(context.layer)
+    port = names.database_port
+    bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
+    for binding in context.bindings_of(SqlTerms)[:1]:
+        terms = replace(binding.offer.terms, secret_prefix=f"{names.secret_prefix}database", rotation_user=None)
+        # Keep production's account name, because the views and triggers in its dump name that account as their owner.
+        need = replace(binding.need, account=database_account(context.layer))
+        bindings.append(replace(binding, offer=Offer(terms, port), need=need))
+        # An application normally reaches its database through a local HAProxy with several ports. The copy has no
+        # such proxy, so each of those ports is set to the port of the copy's database server.
+        route = Offer(LocalSqlTerms(replica_port=port, plain_ports=(port, port)), port)
+        bindings.append(Binding(binding.client, binding.client, context.host, route, need))
+    other_ports = tuple(other_port for other_port in context.egress.ports if other_port != port)
+    layer, egress = staging_layer(context.spec, context.layer), replace(context.egress, ports=other_ports)
+    return replace(context, layer=layer, bindings=tuple(bindings), egress=egress)
+
+
+def _unit_properties(production: Layer, copy_layer: Layer) -> tuple[str, ...]:
+    """Return unit settings that mount the copy's files at production's paths, which the code refers to."""
+    folder = StagingNames(production).folder
+    return (
+        f"TemporaryFileSystem={install_dir(production)}:ro",
+        f"BindPaths={folder}/code:{working_dir(production)} {app_data_dir(copy_layer)}:{app_data_dir(production)}",
+        f"BindReadOnlyPaths=-{install_dir(production)}/dependencies -{folder}/tls.crt:{CA_FILE}",
+        f"ReadWritePaths={folder}/database",
+        *LIMITS,
+    )
+
+
+def _database_parts(app_context: Context, names: StagingNames) -> Iterator[Part]:
+    for binding in app_context.bindings_of(SqlTerms):
+        secret = binding.offer.terms.secret(binding.need.account)
+        yield Package("openssl")
+        yield Secret(
+            secret, no_rotation_reason="it is valid only for the staging copy; holdfast staging remove deletes it"
+        )
+        yield File(
+            names.config_path("database-password"), value_mark(secret), group=names.user, mode=0o640, sensitive=True
+        )
+        yield File(names.program_path("database"), binding.offer.terms.standalone_program, mode=0o755)
+
+
+def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
+    names = StagingNames(context.layer)
+    ini = _render(context, "staging.ini.j2")
+    yield File(names.config_path("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
+    for name in ("prepend.php", "update.php"):
+        yield File(names.config_path(name), _render(context, f"{name}.j2"))
+
+
+def _render_settings(context: Context, copy_layer: Layer) -> str:
+    production, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
+    load_command = (names.program_path("database"), "load", f"{names.folder}/database", database_account(production))
+    has_database = _has_database(context.spec, production)
+    listen_addresses = [(context.host.address, names.port)]
+    if has_database:
+        listen_addresses.append(("127.0.0.1", names.database_port))
+    # `StagingSettings` in `service/tool.py` explains the keys.
+    settings = {
+        "user": names.user,
+        "folder": names.folder,
+        "state": app_data_dir(copy_layer),
+        "units": [app_unit(copy_layer), *workers_by_unit(copy_layer, single=False)],
+        "listens": listen_addresses,
+        "original": app_name(production),
+        "release": working_dir(production),
+        "files": {folder: data_folder_path(context.spec, production, folder) for folder in sorted(options.files)},
+        "files_in_code": folders_in_code(production),
+        "load": (*load_command, names.config_path("database-password")) if has_database else (),
+    }
+    return json.dumps(settings, indent=1) + "\n"
+
+
+def wrap_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the command that runs ``argv`` with the copy's files, environment and user."""
+    return (StagingNames(context.layer).program_path("command"), *argv)

@@ -1,0 +1,1 @@
+"""``holdfast restore --survivor``: continue from the only server that is left."""

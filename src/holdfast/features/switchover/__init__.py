@@ -1,0 +1,1 @@
+"""``holdfast switchover``: a planned change of leader."""

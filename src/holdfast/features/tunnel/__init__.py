@@ -1,0 +1,1 @@
+"""``holdfast app tunnel``: connect local programs to a database or cache."""

@@ -1,1 +1,0 @@
-"""The vocabulary of Holdfast: frozen values without input or output. Imports no other Holdfast package."""

@@ -1,1 +1,0 @@
-"""Programs that an import runs on a server, as the application. They need the standard library only."""

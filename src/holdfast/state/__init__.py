@@ -1,0 +1,1 @@
+"""The folder ``.holdfast``: the vault, certificate authorities, releases, history, and their sealed copies."""

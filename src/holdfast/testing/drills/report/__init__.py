@@ -1,0 +1,1 @@
+"""The reports of drills: terminal, Markdown, HTML and JUnit."""

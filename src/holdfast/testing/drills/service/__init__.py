@@ -1,0 +1,1 @@
+"""The helpers that inject faults and watch a server during a drill."""

@@ -1,0 +1,1 @@
+"""The helper that reads a server's load counters."""

@@ -1,1 +1,0 @@
-"""Views: pictures and tables drawn from designs, plans and statuses."""

@@ -1,1 +1,0 @@
-"""Connections to the servers: SSH, and clients for HTTP, SQL and the cache."""

@@ -1,5 +1,0 @@
-"""The functions that open a database session, keyed by the ``driver`` field of an engine's SQL dialect."""
-
-from holdfast.wire import mysql, sql
-
-OPENERS = {"psycopg": sql.open_session, "aiomysql": mysql.open_session}

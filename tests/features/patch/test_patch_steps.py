@@ -1,0 +1,134 @@
+"""One host carries out an order, with the facts that a design gives it, and commands that only note their words."""
+
+import socket
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from threading import Thread
+from typing import Any
+
+import pytest
+
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import File
+from holdfast.core.contract.probes import Reading, State
+from holdfast.features.patch.engine.service import apt, patch_steps, queries, restarts, state
+from holdfast.features.patch.engine.service.state import Drain, LocalMember, Outcome, PatcherSettings, SavedRequest
+from holdfast.features.patch.types import PatchOrder, Phase, Turn
+from holdfast.host import commands, files, peers, records
+from holdfast.host.errors import HostError
+from tests.support.patching import design
+from tests.support.tls import certified
+
+
+def designed() -> PatcherSettings:
+    parts = design("database: {hosts: [a, b, c]}").parts[Member("patcher", "a")]
+    (file,) = (each for each in parts if isinstance(each, File) and each.path.endswith("/facts.json"))
+    return records.parse(PatcherSettings, file.content)
+
+
+class Host:
+    """Host a, which leads the database and is the only one asked. ``failing``: a word of the command that fails."""
+
+    def __init__(self, folder: Path) -> None:
+        (folder / "probes").write_text("[]")
+        self.facts = replace(
+            designed(), addresses={"a": "127.0.0.1"}, dcs_endpoints={}, probes_file=str(folder / "probes")
+        )
+        self.database = next(each for each in self.facts.members if each.name == "postgres")
+        self.ran, self.failing, self.role = list[str](), "nothing fails", self.database.roles[0]
+
+    def run(self, argv: Sequence[str], _timeout_s: float, **_: Any) -> commands.Result:
+        self.ran.append(line := " ".join(argv))
+        if self.failing in line:
+            return commands.Result(argv[0], 1, stderr="no luck")
+        self.role = "" if "switchover" in line else self.role
+        answers = {"is-active": "active\n" * len(argv[3:]), "--simulate --": "Inst tzdata (2 Debian [all])\n"}
+        return commands.Result(argv[0], 0, "".join(text for word, text in answers.items() if word in line))
+
+    def patch(self) -> Outcome | None:
+        patch_steps.run_request(self.facts, SavedRequest(PatchOrder("today", ("tzdata=2",)), 0.0))
+        return state.load_state(Outcome, "result")
+
+
+@pytest.fixture
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
+    made = Host(tmp_path)
+    for module, name, value in (
+        *((module, "CLAIM_FILE", tmp_path / "claim") for module in (patch_steps, queries)),
+        (state, "STATE_FOLDER", tmp_path),
+        (apt, "ROLLBACK_FOLDER", tmp_path / "former"),
+        (state, "LOG_FILE", tmp_path / "log"),
+        (files, "SYSTEM_FOLDERS", ()),
+        (commands, "run", made.run),
+        (queries, "collect_readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
+        (apt, "_run_apt", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
+        (restarts, "reboot_reason", str),
+        (restarts, "restart_outdated", str),
+        (patch_steps, "_sshd_objections", lambda _: []),
+        (patch_steps, "RECHECK_DELAY_S", 0.0),
+    ):
+        monkeypatch.setattr(module, name, value)
+    return made
+
+
+def test_the_schedule_leaves_out_an_update_that_would_remove_a_package(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    said = {"ssl=2": "Inst ssl [1] (2 Debian [all])\n", "toy=2": "Remv other [1]\nInst toy [1] (2 Debian [all])\n"}
+    monkeypatch.setattr(commands, "output", lambda argv, _: "".join(said.get(each, "") for each in argv))
+    assert [each.apt_argument for each in apt.filter_feasible(apt.resolve_changes(list(said)))] == ["ssl=2"]
+
+
+def test_a_leader_switches_over_before_it_installs_and_restarts(host: Host) -> None:
+    assert host.patch() == Outcome("", patch_steps.REMEDY_WITHOUT_CHANGES, False)
+    words = ("--download-only", "switchover", "INSTALL", "systemctl stop", "systemctl start")
+    order = [next(number for number, line in enumerate(host.ran) if word in line) for word in words]
+    assert order == sorted(order)
+    assert state.last_turn().phase is Phase.DONE
+
+
+@pytest.mark.parametrize("resumed", [Phase.DONE, Phase.INSTALLING, Phase.RESTARTING])
+def test_a_drain_is_waited_for_once(host: Host, monkeypatch: pytest.MonkeyPatch, resumed: Phase) -> None:
+    slept = list[float]()
+    monkeypatch.setattr("time.sleep", slept.append)
+    host.facts = replace(host.facts, members=(LocalMember("metrics", drain=Drain(("out",), ("back",), 15.0)),))
+    state.save_state("turn", Turn(phase=resumed))
+    assert host.patch() == Outcome("", patch_steps.REMEDY_WITHOUT_CHANGES, False)
+    assert slept.count(15.0) == 1
+
+
+@pytest.mark.parametrize(
+    ("failing", "phase"), [("--download-only", Phase.DONE), ("switchover", Phase.FAILED), ("INSTALL", Phase.FAILED)]
+)
+def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, failing: str, phase: Phase) -> None:
+    host.failing = failing
+    outcome = host.patch()
+    assert outcome
+    assert "no luck" in outcome.failure
+    assert not any("systemctl stop" in line for line in host.ran)
+    assert queries.query_host(queries.PatchStatus, host.facts, "a", "progress").has_failed == (phase is Phase.FAILED)
+
+
+def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queries, "TLS", certified(tmp_path))
+    server = peers.TlsServer(tmp_path, lambda link: queries._forward_query(host.facts, link), 30)
+    monkeypatch.setattr(queries, "ANSWERS_SOCKET", str(tmp_path / "s"))
+    local = socket.create_server(queries.ANSWERS_SOCKET, family=socket.AF_UNIX)
+    with local, socket.create_server(("127.0.0.1", 0)) as listener:
+        threads = [
+            Thread(target=lambda: server.serve_connection(listener.accept()[0]), daemon=True) for _ in range(2)
+        ]
+        threads += [
+            Thread(target=lambda: queries.answer_forwarded(host.facts, local.accept()[0]), daemon=True)
+            for _ in range(2)
+        ]
+        for thread in threads:
+            thread.start()
+        other = replace(host.facts, host="b", port=listener.getsockname()[1])
+        remote_members = [member for member in queries.query_health(other).members if member.host == "a"]
+        assert remote_members == queries.query_health(host.facts).members != []
+        with pytest.raises(HostError, match="a: unknown query"):
+            queries.query_host(queries.PatchStatus, other, "a", "lock")
+        for thread in threads:
+            thread.join()
