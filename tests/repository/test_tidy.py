@@ -16,6 +16,8 @@ from tests.support.rules import must_be_empty
 
 CORE = {"catalog", "common", "config", "core", "state", "ssh", "clients", "host", "cli", "__main__"}
 OUTSIDE = {"engines", "features", "testing"}
+# The one feature that the core may import: nearly every step has to know which site is in charge.
+SECOND_SITE = "holdfast.features.sites."
 
 PURE = tuple(f"holdfast.{name}." for name in ("common", "config", "core.contract", "core.design", "engines"))
 IMPURE = {"subprocess", "socket", "os", "time", "random", "secrets", "asyncio", "threading", "aiohttp", "asyncssh"}
@@ -57,6 +59,45 @@ def ours() -> list[project.Import]:
     return [
         each for path in project.modules().values() for each in project.imports(path) if project.layer(each.target)
     ]
+
+
+def test_every_module_is_in_the_core_or_outside_it():
+    must_be_empty({project.layer(name) for name in project.modules()} - {"", *CORE, *OUTSIDE}, "a new top folder")
+
+
+def test_the_core_imports_no_feature_and_no_engine():
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for each in ours()
+            if project.layer(each.source) in CORE and project.layer(each.target) in OUTSIDE
+            if not each.target.startswith(SECOND_SITE) or component_of(each.target)
+        ),
+        "the core must be understood alone: use an engine's hook, a FeatureStep or an Extension",
+    )
+
+
+def test_the_second_site_brings_no_other_feature_into_the_core():
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for each in ours()
+            if each.source.startswith(SECOND_SITE) and not component_of(each.source)
+            if project.layer(each.target) in OUTSIDE and not each.target.startswith(SECOND_SITE)
+        ),
+        "the core imports the second site",
+    )
+
+
+def test_engines_import_no_feature():
+    must_be_empty(
+        (
+            f"{each.source}:{each.line} imports {each.target}"
+            for each in ours()
+            if project.layer(each.source) == "engines" and project.layer(each.target) in OUTSIDE - {"engines"}
+        ),
+        "a feature must be removable",
+    )
 
 
 def test_no_import_cycles() -> None:

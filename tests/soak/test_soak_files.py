@@ -11,10 +11,11 @@ from holdfast.common.errors import Exit
 from holdfast.common.grouping import group_by_key
 from holdfast.config.errors import SpecError
 from holdfast.core.design.design import make_design
-from holdfast.core.opening import open_design, refuse_outside_services
+from holdfast.core.opening import open_design
 from holdfast.core.registry import registry
 from holdfast.features.init.planning.first_file import spec_of
 from holdfast.testing.lab import topology
+from holdfast.testing.lab.extension import refuse_outside_services
 from holdfast.testing.lab.plan import LabError
 from holdfast.testing.lab.steps import lab_of
 from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts

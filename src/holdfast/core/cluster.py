@@ -28,6 +28,7 @@ from holdfast.core.contract.probes import Reading
 from holdfast.core.contract.task import Task
 from holdfast.core.design.design import Design
 from holdfast.core.errors import RunError, UnreachableError
+from holdfast.core.extensions import collect_plan_notes
 from holdfast.core.fleet import Connect, Fleet, connect_fleet, inspect_hosts, list_backups, observe, survey
 from holdfast.core.host_changes.transition import ConnectFormerHost, Transition, forget_layout, refuse_layout
 from holdfast.core.lock import locked
@@ -35,7 +36,6 @@ from holdfast.core.operation import Operation, Restart, refuse_takeovers
 from holdfast.core.plan.plan import HostState, Plan, describe_stale_plan, make_plan, with_roles
 from holdfast.core.status.root_causes import with_root_causes
 from holdfast.core.status.status import NOT_ASKED, Status, derive_status
-from holdfast.features.mail.relays import find_mail_left_behind
 from holdfast.features.sites.changes import transition_to
 from holdfast.ssh.connection import Wire
 from holdfast.state import authority, copies
@@ -279,7 +279,7 @@ class Cluster:
         if plan.pauses:
             transition.refuse_moves_during_pause(self.design)
         moves = await transition.check_and_describe(fleet, host_states)
-        plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
+        plan = replace(plan, moves=moves, notes=(*plan.notes, *await collect_plan_notes(plan, fleet)))
         restarted_members = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         if not restarted_members or plan.pauses:
             return plan

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from holdfast.cli.terminal import print_event
 from holdfast.common.errors import UsageError
-from holdfast.config.load import load, read_small_text
+from holdfast.config.load import load
 from holdfast.config.spec import LAB_COPY_HEADING, Host, Spec
 from holdfast.core.apply import gate
 from holdfast.core.cluster import Cluster
@@ -20,16 +20,13 @@ from holdfast.core.contract.probes import Reading
 from holdfast.core.design.bind import BindError
 from holdfast.core.design.design import Design, make_design
 from holdfast.core.errors import RunError
+from holdfast.core.extensions import find_hooks
 from holdfast.core.host_changes.transition import read_layout
-from holdfast.features.show.topology.svg import topology_template
 from holdfast.features.sites.switch import find_site_in_charge, find_term_keepers
 from holdfast.ssh.connection import Address, Wire, WireError
 from holdfast.state.host_keys import read_recorded_keys
 from holdfast.state.lab_state import HOST_KEYS, has_lab, refuse_lab_state, refuse_real_state
 from holdfast.state.vault import FOLDER, LAB_KEY_FILE, Vault
-from holdfast.testing.lab.exits import find_lab_exits
-from holdfast.testing.lab.owner import uses_public_addresses
-from holdfast.testing.lab.topology import OUTSIDE_ADDRESS
 
 CLUSTER_FILE = Path("cluster.yaml")
 
@@ -92,7 +89,8 @@ def cluster_of(
     """
     if is_lab(file):
         refuse_real_state(state_folder(file))
-        refuse_outside_services(file, design.spec)
+        for check_lab in find_hooks(lambda extension: extension.check_lab):
+            check_lab(file, design.spec)
     else:
         refuse_lab_state(state_folder(file))
     host_names = {host.name for host in design.spec.hosts}
@@ -115,7 +113,7 @@ def cluster_of(
 
     # The web console's topology diagram and its runbook are rendered only on first use, because most commands need
     # neither. The result is cached, because planning reads it many times.
-    render_pages = cache(lambda: {PICTURE: topology_template(design), **_render_runbook(design.spec)})
+    render_pages = cache(lambda: _render_local_values(design))
     return Cluster(
         file,
         design,
@@ -129,13 +127,11 @@ def cluster_of(
     )
 
 
-def _render_runbook(spec: Spec) -> dict[str, str]:
-    """Return the runbook page, keyed by RUNBOOK, if the cluster has a web console to show it."""
-    if not spec.of_kind("metrics"):
-        return {}
-    from holdfast.features.runbook.output import runbook_page
-
-    return {RUNBOOK: runbook_page()}
+def _render_local_values(design: Design) -> dict[str, str]:
+    values = {PICTURE: "", RUNBOOK: ""}
+    for render in find_hooks(lambda extension: extension.local_values):
+        values |= render(design)
+    return values
 
 
 def site_in_charge(cluster: Cluster) -> str:
@@ -241,6 +237,11 @@ def is_lab(file: Path) -> bool:
     return has_lab(state_folder(file)) or is_lab_copy(file)
 
 
+def uses_public_addresses(folder: Path) -> bool:
+    """Return whether a folder's lab simulates a provider. Raises LabError if such a lab is unreachable from here."""
+    return any(hook(folder) for hook in find_hooks(lambda extension: extension.lab_uses_public_addresses))
+
+
 def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """Return the public and floating addresses in a lab's cluster file that lead to real servers.
 
@@ -265,16 +266,6 @@ def refuse_real_addresses(file: Path, spec: Spec) -> None:
             f"{file}: this folder has a lab, but {', '.join(real_addresses)} would lead to real servers; "
             "either run holdfast lab down and then holdfast lab up --network, which simulates the servers' provider, "
             "or work on a copy made by holdfast lab copy"
-        )
-
-
-def refuse_outside_services(file: Path, spec: Spec) -> None:
-    """Raise UsageError if the machines of a lab would use an external service, such as off-site storage."""
-    if violations := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
-        raise UsageError(
-            f"{file}: in a lab, {', and '.join(violations)}: remove that from the file, "
-            "or work on a copy made by holdfast lab copy. "
-            "If the file is now meant for real servers, first run holdfast lab down"
         )
 
 

@@ -12,9 +12,9 @@ from holdfast.core.contract.parts import Program
 from holdfast.core.contract.programs import CURRENT_VERSION, launcher_file, program_sources
 from holdfast.core.manifest import serialize_for_act, serialize_for_look
 from holdfast.core.service import act, look
-from holdfast.core.service.protocol import Data
-from holdfast.core.service.requests import ACT, LOOK, RETIRE
+from holdfast.core.service.protocol import Data, Helper
 from holdfast.host.ledger import read_ledger
+from tests.support import project
 
 SERVICE = "holdfast/toy/service"
 # Prints its version, then waits for a line, and imports a module only after that.
@@ -162,9 +162,19 @@ def test_a_failed_installation_leaves_the_old_version(link: Path) -> None:
     assert (inspect(link, "one")["state"], list_versions(link)) == ("same", ["one"])
 
 
-@pytest.mark.parametrize("helper", [LOOK, ACT, RETIRE], ids=lambda helper: helper.name)
-def test_the_helpers_load_without_files_as_on_a_server(helper):
+HELPERS = [
+    name
+    for name, path in project.modules().items()
+    if "\ndef answer(" in project.text(path)
+    and "Request)" in project.text(path)
+    and ".service." in name
+    and ".engine" not in name
+]
+
+
+@pytest.mark.parametrize("module", HELPERS)
+def test_the_helpers_load_without_files_as_on_a_server(module):
     # The request carries the helper's modules but asks for another helper, so that nothing is changed.
-    request = agent.encode_request(helper, {"module": "nothing"})
+    request = agent.encode_request(Helper(module), {"module": "nothing"})
     result = subprocess.run(agent.ARGV, input=request, capture_output=True, timeout=30)
     assert (result.returncode, result.stderr) == (0, b"")

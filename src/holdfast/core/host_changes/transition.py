@@ -20,6 +20,7 @@ from holdfast.core.contract.probes import State
 from holdfast.core.design.design import Design
 from holdfast.core.design.layout import Layout, layout_of
 from holdfast.core.errors import LockedError, RunError, UnreachableError
+from holdfast.core.extensions import find_host_change_obstacles
 from holdfast.core.fleet import Fleet, find_unlisted_backups, inspect_hosts, list_backups, observe
 from holdfast.core.host_changes import membership, transfers
 from holdfast.core.host_changes.phases import (
@@ -34,7 +35,6 @@ from holdfast.core.host_changes.transfer_plan import layout_during_transfers
 from holdfast.core.lock import locked
 from holdfast.core.plan.plan import HostState, Plan, make_plan
 from holdfast.core.remote_tasks import follow
-from holdfast.features.mail.relays import find_stranded_mail
 from holdfast.features.sites.switch import is_standby_site
 from holdfast.host import files, records
 from holdfast.ssh.connection import Wire, WireError
@@ -175,7 +175,7 @@ class Transition:
                     site_transition = replace(self, phases=phases)
                     reasons += await site_transition._find_unhealthy_members(old_fleet)
                     reasons += await site_transition._find_endangered_backups(old_fleet)
-                reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old_fleet)
+                reasons += await find_host_change_obstacles(self.phases[0].before, self.phases[-1].after, old_fleet)
         refuse_unsafe_change(reasons)
         return describe_transition(self.phases, self.excluded_hosts)
 

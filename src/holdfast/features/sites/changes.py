@@ -16,6 +16,7 @@ from holdfast.core.apply import removal
 from holdfast.core.context import RunContext
 from holdfast.core.design.design import Design
 from holdfast.core.design.layout import Layout, layout_of
+from holdfast.core.extensions import find_host_change_obstacles
 from holdfast.core.fleet import Fleet, observe
 from holdfast.core.host_changes.membership import COMMAND_TIMEOUT_S
 from holdfast.core.host_changes.phases import Phase, plan_phases
@@ -32,7 +33,6 @@ from holdfast.core.host_changes.transition import (
 )
 from holdfast.core.operation import backup_tasks
 from holdfast.core.plan.plan import HostState, Plan
-from holdfast.features.mail.relays import find_stranded_mail
 from holdfast.features.sites.change_plan import (
     describe_removal,
     layout_during_removal,
@@ -149,7 +149,7 @@ class SiteRemoval(Transition):
                 )
                 readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled_members)
                 refuse_unsafe_change(list_removal_obstacles(phase.before, phase.released[0].site, readings))
-                refuse_unsafe_change(await find_stranded_mail(phase.before, phase.after, whole_fleet))
+                refuse_unsafe_change(await find_host_change_obstacles(phase.before, phase.after, whole_fleet))
         return (
             *describe_removal(phase, self.excluded_hosts),
             *await Transition.check_and_describe(self, fleet, host_states),

@@ -7,7 +7,7 @@ from holdfast.cli.terminal import say
 from holdfast.common.errors import UsageError
 from holdfast.config.spec import Spec
 from holdfast.core.design.design import Design
-from holdfast.core.opening import is_lab, refuse_outside_services, state_folder
+from holdfast.core.opening import is_lab, state_folder
 from holdfast.host import files
 from holdfast.ssh.library import asyncssh
 from holdfast.state import lab_state
@@ -15,6 +15,7 @@ from holdfast.state.folder import claim
 from holdfast.state.vault import LAB_KEY_FILE, Vault, make_private_folder
 from holdfast.testing.lab import guest
 from holdfast.testing.lab.computer import require_linux
+from holdfast.testing.lab.extension import refuse_outside_services
 from holdfast.testing.lab.lab import Lab, LabPlan, MachinePlan
 from holdfast.testing.lab.owner import lab_name, read_topology
 from holdfast.testing.lab.plan import Topology
