@@ -5,7 +5,6 @@ import asyncio
 import pytest
 from benchmarks.edge import measure
 
-from holdfast.engines.edge.haproxy import web
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
@@ -22,9 +21,6 @@ ADDED_S = 2.0
 
 
 def test_no_reader_notices_the_death_of_an_application_host(cluster: LabCluster, measured: Measured) -> None:
-    # Until 15 minutes after a release, pages come from each server in turn. An earlier test may have made one.
-    for host in cluster.hosts:
-        cluster.inside(host, "rm", "--force", web.CHANGING_FLAG)
     found = asyncio.run(measure(cluster.folder, REQUESTS, PER_S, PAGE))
     for figure in ("requests", "failed", "worst_ms", "added_s", "out_after_s"):
         measured(figure, found[figure])

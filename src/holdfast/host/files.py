@@ -60,7 +60,7 @@ def naming(path: Path) -> Iterator[None]:
         raise
 
 
-def write(path: Path, data: bytes | str) -> None:
+def write(path: Path, data: bytes | bytearray | str) -> None:
     """Write a report or a temporary file in place, not durably. Unlike with `Path.write_text`, errors name it."""
     with naming(path):
         path.write_bytes(data.encode(errors="surrogateescape") if isinstance(data, str) else data)
