@@ -260,6 +260,14 @@ def test_an_unknown_header_cannot_poison_the_cache(site):
         assert stranger.content != first.content == second.content
 
 
+def test_a_forced_reload_renews_the_copy(site):
+    case = Case(answer={"headers": [TEXT, PUBLIC], "clock": "reload"}, destination="image")
+    reload, private = (replace(case, headers=(f"Cache-Control: {each}",)) for each in ("no-cache", "no-store"))
+    first, reloaded, unkept, last = (each.content for each in ask(site, "app", [case, reload, private, case]))
+    assert len({first, reloaded, unkept}) == 3
+    assert last == reloaded
+
+
 def test_a_release_ends_what_is_cached_but_open_tabs_keep_their_scripts(site):
     def script(name, *headers, way=EDGES[0]):
         return one(site, "app", Case(f"/static/{name}", headers=headers, destination="script"), way=way)
@@ -278,7 +286,7 @@ def test_a_release_ends_what_is_cached_but_open_tabs_keep_their_scripts(site):
     assert contents("app.js", "immutable.js") == {b"two"}
     assert contents("old.js", "leak.js") == {b"one"}
     assert script("old.js", f"If-Modified-Since: {old_time}").status == 304
-    assert script("old.js", "Cache-Control: no-cache").status == 404
+    assert script("old.js", "Cache-Control: no-cache").content == b"one"
 
     assert "withdrawn: 2" in site.holdfast("app", "purge", "--app", "app", "/static/leak.js").stderr
     assert {script("leak.js", way=way).status for way in EDGES} == {404}
