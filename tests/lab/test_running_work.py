@@ -231,7 +231,7 @@ def test_an_idle_stream_does_not_hold_up_a_restart_and_status_names_stopped_jobs
     assert time.monotonic() - started_s < 25
     assert "hello" in stream.result()
     text = warnings(cluster, "jobs")["WORK_KILLED"]
-    assert "job tasks was stopped" in text
+    assert "background processes of job tasks were stopped" in text, "its command had ended, so it is not run again"
     assert "was killed" not in text
 
 

@@ -21,6 +21,8 @@ STOPPED = "stopped"
 RUNS_MAX = 10
 # The name that `supervise.sh.j2` gives its process when the command has exited.
 LINGERING = b"holdfast-linger\n"
+# Its exit code if it is stopped after the command has succeeded.
+BACKGROUND_STOPPED = 247
 POLL_S = 0.5
 # As for cron, a clock that goes back by more than this has been corrected, and the new time counts at once.
 CLOCK_CORRECTION = timedelta(hours=3)
@@ -103,9 +105,13 @@ def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
     """Record in the dcs that a job began, or that it ended and with which result."""
     store, now, job = LockStore(settings), datetime.now(UTC), settings.jobs[name]
     outcome = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
-    if event == "ended" and is_stopping(settings.target):
+    advice = "its `stop_within` says how long a release or a patch waits for it"
+    is_stopped = event == "ended" and is_stopping(settings.target)
+    if is_stopped and outcome["status"] == str(BACKGROUND_STOPPED):
+        outcome = {"result": "success", "status": "0"}
+        interruptions.record(settings.lock, job.unit, f"background processes of job {name} were stopped; {advice}")
+    elif is_stopped:
         outcome["result"] = STOPPED
-        advice = "its `stop_within` says how long a release or a patch waits for it"
         interruptions.record(settings.lock, job.unit, f"job {name} was stopped, and starts again; {advice}")
     elif outcome["result"] == "oom-kill":
         interruptions.record(settings.lock, job.unit, f"job {name} was killed for lack of memory; see `memory_limit`")

@@ -7,12 +7,14 @@ stopping memory APPLICATION                   record that the kernel has killed 
 
 systemd alone would signal either all processes at once, which aborts the jobs of a worker's children, or only the
 main one, and kill the rest as soon as a wrapper script has ended. PORT is 0 if there are no streams to close.
+After PORT may come the units that mount the program's shared folders.
 """
 
 import os
 import re
 import signal
 import sys
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -27,6 +29,12 @@ IDLE_STREAM_S = 10
 # A response is complete when the server has sent nothing more for this long.
 RESPONSE_PAUSE_MS = 500
 SS_TIMEOUT_S = 20.0
+# The limit while a shared folder is gone: no work can finish, and the folder is mounted again only after the stop.
+WITHOUT_FOLDER_S = 10
+# For this long after its start, podman may lose a signal.
+CONTAINER_START_S = 120
+# With two sites, this process ends the unit's programs when the other site takes over. It must outlive them.
+SITE_GATE = "site-gate"
 ADVICE = "`stop_within` allows more time"
 
 
@@ -87,13 +95,13 @@ def close_idle_streams(port: str) -> None:
 
 
 def find_top_processes(cgroup: Path) -> dict[int, str]:
-    """Return the names, by PID, of the other processes of a cgroup whose parents are not in it."""
+    """Return the names, by PID, of the program's processes in a cgroup whose parents are not in it."""
     pids, names = {int(pid) for pid in (cgroup / "cgroup.procs").read_text().split()}, {}
     for pid in pids - {os.getpid()}:
         # The process may have ended.
         with suppress(OSError):
             name, _, fields = Path(f"/proc/{pid}/stat").read_bytes().partition(b"(")[2].rpartition(b")")
-            if int(fields.split()[1]) not in pids:
+            if int(fields.split()[1]) not in pids and name != SITE_GATE.encode():
                 names[pid] = re.sub(rb"[^\w .:-]", b"?", name).decode()
     return names
 
@@ -104,6 +112,11 @@ def _send(number: signal.Signals, pids: Iterable[int]) -> None:
             os.kill(pid, number)
 
 
+def _running_for_s(unit: str) -> float:
+    started_us = commands.systemctl("show", "--property=ExecMainStartTimestampMonotonic", "--value", unit)
+    return time.monotonic() - int(started_us.stdout_or_raise()) / 1e6
+
+
 def end_processes(cgroup: Path, main_pid: int, limit_s: int, port: str, is_container: bool) -> bool:
     """Send SIGTERM to the main process, and later to each process that has outlived its parent.
 
@@ -111,6 +124,7 @@ def end_processes(cgroup: Path, main_pid: int, limit_s: int, port: str, is_conta
     """
     signalled: set[int] = set()
     next_look_s = float(IDLE_STREAM_S)
+    may_lose_signal = is_container and _running_for_s(cgroup.name) < CONTAINER_START_S
     for elapsed_s in polls(limit_s, 0.05):
         pids = set(find_top_processes(cgroup))
         if is_container or main_pid in pids:
@@ -123,8 +137,8 @@ def end_processes(cgroup: Path, main_pid: int, limit_s: int, port: str, is_conta
         signalled |= pids
         if elapsed_s > next_look_s:
             next_look_s = elapsed_s + 1
-            if is_container:
-                # Podman loses the signal while the container is starting. The init passes on only the first one.
+            if may_lose_signal:
+                # The container's init passes on only the first one.
                 signalled.clear()
             if port != "0":
                 close_idle_streams(port)
@@ -134,8 +148,7 @@ def end_processes(cgroup: Path, main_pid: int, limit_s: int, port: str, is_conta
 
 def stop_program(cgroup: Path, main_pid: int, limit_s: int, port: str, is_container: bool) -> str:
     """Stop a unit's processes, and describe the work that is lost, if any. ``main_pid`` is 0 if it has exited."""
-    # The gate of a second site keeps a process of its own in the unit.
-    others = {name for pid, name in find_top_processes(cgroup).items() if pid != main_pid} - {"site-gate"}
+    others = {name for pid, name in find_top_processes(cgroup).items() if pid != main_pid}
     unit, background = cgroup.name, "" if is_container else ", ".join(sorted(others)[:5])
     if not main_pid:
         advice = "its command must stay in the foreground, and wait for them"
@@ -145,20 +158,22 @@ def stop_program(cgroup: Path, main_pid: int, limit_s: int, port: str, is_contai
     return background and f"background processes of {unit} were ended with SIGTERM: {background}"
 
 
-def main(verb: str, application: str, limit: str = "0", port: str = "0") -> None:
+def main(verb: str, application: str, limit: str = "0", port: str = "0", *mount_units: str) -> None:
     """Run a subcommand for the unit that this process runs in."""
     cgroup = Path("/sys/fs/cgroup", Path("/proc/self/cgroup").read_text().strip().rpartition("0::/")[2])
     unit = cgroup.name
     # With $MAINPID in the unit, systemd would log a warning whenever the program has exited by itself.
     main_pid = int(commands.systemctl("show", "--property=MainPID", "--value", unit).stdout_or_raise())
+    has_folders = all(commands.systemctl("is-active", name).ok for name in mount_units)
+    limit_s = int(limit) if has_folders else min(int(limit), WITHOUT_FOLDER_S)
     if verb == "memory":
         text = f"a process of {unit} was killed for lack of memory; see `memory_limit`"
         interruptions.record(application, unit, text)
     elif verb == "requests":
-        if main_pid and (count := wait_for_requests(port, int(limit))):
-            text = f"{unit} was stopped with {count} unanswered request(s), after waiting {limit} s; {ADVICE}"
+        if main_pid and (count := wait_for_requests(port, limit_s)):
+            text = f"{unit} was stopped with {count} unanswered request(s), after waiting {limit_s} s; {ADVICE}"
             interruptions.record(application, f"{unit}.requests", text)
-    elif text := stop_program(cgroup, main_pid, int(limit), port, verb == "container"):
+    elif text := stop_program(cgroup, main_pid, limit_s, port, verb == "container"):
         interruptions.record(application, unit, text)
 
 
