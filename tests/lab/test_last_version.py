@@ -5,6 +5,7 @@ import operator
 import re
 import shutil
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -27,6 +28,17 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 SHOP_DOMAIN = "shop.example.org"
 UPKEEP = "  backup: {}\n  metrics: {}\n  logs: {}\n"
+WORKING = """\
+name: working
+hosts: {a: 10.87.3.11}
+layers:
+  edge: {}
+  app:
+    source: plain
+    command: python3 web.py
+    workers: {once: {command: sh work.sh once 3, single: true}, always: {command: sh work.sh always 3}}
+    schedule: {tick: {command: "sh -c 'date +%s >> /var/lib/app/ticks'", at: "*:*:0/10"}}
+"""
 
 
 @contextmanager
@@ -136,6 +148,26 @@ def test_the_old_defaults_are_replaced_under_orders(old_defaults: LabCluster, me
     for host in cluster.hosts:
         assert cluster.inside(host, "grep", "-c", "volatile-lru", "/etc/valkey/holdfast.conf").strip() == "1"
     cluster.holdfast("backup", "prove", "-y", timeout_s=900)
+
+
+def test_workers_finish_and_jobs_go_on(tmp_path):
+    folder = tmp_path / "old"
+    holdfast = install_last_release(folder)
+    shutil.copytree(ROOT / "tests/data/running/plain", folder / "plain", ignore=IGNORED)
+    with built_by(holdfast, folder, WORKING) as cluster:
+
+        def ticks():
+            return cluster.inside("a", "sh", "-c", "cat /var/lib/app/ticks || true").split()
+
+        assert holds_within(ticks, 60, 1)
+        cluster.holdfast("apply", "-y", timeout_s=400)
+        cluster.ready()
+        cluster.inside("a", "ls", "/var/lib/app/once", "/var/lib/app/always")
+        assert "app-job" not in cluster.inside("a", "systemctl", "list-units", "--type=timer", "--state=active")
+        count = len(ticks())
+        time.sleep(30)
+        assert len(ticks()) - count in (3, 4)
+        assert cluster.data("plan")["changes"] == []
 
 
 def programs(cluster):
