@@ -32,7 +32,7 @@ def test_new_files_go_to_the_user_and_those_of_root_stay(tmp_path: Path) -> None
     for command in (
         "lab copy a/trial --network 10.9.0.0/24",
         "secret set KEY -f a/trial/cluster.yaml",
-        "topology --svg ../system/picture.svg",
+        "show topology --svg ../system/picture.svg",
     ):
         sudo_holdfast(home, command)
     assert (home / "a/trial/.holdfast/vault.json").exists()

@@ -141,7 +141,7 @@ def test_the_servers_know_the_days_on_which_the_clocks_change(cluster):
         "print(next_due('02:30 Europe/Berlin', d.datetime(2027, 3, 27, 12, tzinfo=d.UTC)))"
     )
     find = "find /usr/local/lib/holdfast/ -path '*/app/service/calendars.py'"
-    root = cluster.inside("a", "sh", "-c", find).partition("/holdfast/components/")[0]
+    root = cluster.inside("a", "sh", "-c", find).partition("/holdfast/engines/")[0]
     assert cluster.inside("a", "python3", "-Bc", ask_host, root) == "2027-03-28 01:00:00+00:00\n"
 
 
