@@ -10,6 +10,7 @@ from pydantic import AfterValidator, ConfigDict, Discriminator, Field, PlainVali
 
 from holdfast.config.fields import DOMAIN, Address, FieldError, Section, matching, quote_input
 from holdfast.config.options.mail import MailService
+from holdfast.config.options.patch import PatchEntry
 from holdfast.config.options.promises import Durability, SitePromises
 from holdfast.config.options.ssh import parse_public_key
 
@@ -297,23 +298,6 @@ class DrillsEntry(Section):
         ge=3,
         le=100,
         description="The load of a drill on each application. A lower rate measures outages less precisely.",
-    )
-
-
-_DAY = "(Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
-NEVER = "never"
-_WEEKLY = matching(
-    f"(({_DAY}(,{_DAY})* )?([01][0-9]|2[0-3]):[0-5][0-9]|{NEVER})?", f"a time such as Sun 03:00 or 03:00, or {NEVER}"
-)
-
-
-class PatchEntry(Section):
-    """When the servers install security updates by themselves."""
-
-    every: Annotated[str, _WEEKLY] = Field(
-        default="Sun 03:00",
-        description="Days and time in UTC: `Sun 03:00`, `Tue,Fri 04:30`, or `03:00` for every day. With `never`, "
-        "only `holdfast host patch` installs updates.",
     )
 
 

@@ -10,10 +10,11 @@ from typing import Any
 
 from holdfast.common.debian import Debian
 from holdfast.config.cache_per_app import split_caches
-from holdfast.config.document import NEVER, Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
+from holdfast.config.document import Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
 from holdfast.config.errors import closest_match, did_you_mean
 from holdfast.config.fields import quote_input
 from holdfast.config.implied_backup import BACKUP, with_backup_layer
+from holdfast.config.options.patch import NEVER
 from holdfast.config.options.promises import Durability, Promises
 from holdfast.config.options.sites import find_site_conflicts, find_site_errors, site_number_of, with_sites
 from holdfast.config.options.ssh import Ssh

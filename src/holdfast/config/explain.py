@@ -8,18 +8,17 @@ from pydantic import BaseModel
 
 from holdfast.config.cache_per_app import layers_as_written
 from holdfast.config.document import (
-    NEVER,
     Document,
     DrillsEntry,
     HostEntry,
     LayerEntry,
-    PatchEntry,
     PromisesEntry,
     SiteEntry,
     SitePromisesEntry,
     SshEntry,
     format_duration_option,
 )
+from holdfast.config.options.patch import NEVER, PatchEntry
 from holdfast.config.options.promises import Promises, SitePromises
 from holdfast.config.spec import Spec
 from holdfast.config.yamltext import Path

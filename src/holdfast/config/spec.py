@@ -10,10 +10,9 @@ from pydantic import Field
 
 from holdfast.common.debian import STABLE, Debian
 from holdfast.common.grouping import group_by_key
-from holdfast.config.fields import Address, AppDomain, BodySize, Interface, Section
-from holdfast.config.options.acme import AcmeDns
-from holdfast.config.options.announce import Announce
+from holdfast.config.fields import AppDomain, Section
 from holdfast.config.options.data_folders import DataFolderOptions
+from holdfast.config.options.edge import SharedEdgeOptions
 from holdfast.config.options.mail import MailDomains, MailMode, MailService
 from holdfast.config.options.promises import Promises, SitePromises
 from holdfast.config.options.ssh import Ssh
@@ -76,54 +75,8 @@ class Options(Section, MemoryOptions):
         return False
 
 
-class EdgeOptions(Options):
-    """Options that every engine of the edge layer has: the floating address and the interface that carries it.
-
-    ``interface`` may be empty. The interface with a route to the address's network, or to the internet, is then used.
-    """
-
-    vip: Address | None = Field(default=None, description="Floating address of the cluster; one edge host holds it.")
-    interface: Interface = Field(default="", description="Interface for `vip`; by default found from the routes.")
-    announce: Announce | None = Field(
-        default=None,
-        description="For networks in which a host cannot take over `vip` by itself. `{provider, key}` moves the "
-        "address at `hetzner` or `digitalocean`. `{command, is_here, dry_run, packages, key}` moves it at any other "
-        "provider. `takes` is how long a move needs (15s). `{dns, key}` points your domains to the site in charge.",
-    )
-    acme: str = Field(
-        default="",
-        pattern=r"^([^@\s]+@[^@\s]+)?$",
-        description="Your mail address for Let's Encrypt. If it is set, one certificate for all domains is obtained "
-        "and renewed automatically. By setting it, you accept the terms of Let's Encrypt.",
-    )
-    acme_server: str = Field(
-        default="", pattern=r"^(https://\S+)?$", description="ACME directory URL of a CA other than Let's Encrypt."
-    )
-    acme_dns: AcmeDns | None = Field(
-        default=None,
-        description="Validates the domains through DNS instead of port 80. Required for wildcard domains. Use "
-        "`{server, key}` for a name server that accepts updates, or `{command, packages, key}` for a provider's API.",
-    )
-    max_body_size: BodySize = Field(
-        default="64m",
-        description="Largest request body (upload), such as 16m or 2g; 0 for no limit. Larger ones get status 413.",
-    )
-    app_tls: bool = Field(default=True, description="Encrypts requests on their way to the applications' hosts.")
-
-    @property
-    def moved_by_provider(self) -> bool:
-        """Whether a provider routes the floating address, and must be notified when it moves."""
-        return bool(self.announce and not self.announce.dns)
-
-    @property
-    def visitor_host_header(self) -> str:
-        """The ``Host`` header that a visitor's browser sends; "" if unknown."""
-        return self.vip or ""
-
-    @property
-    def is_behind_balancer(self) -> bool:
-        """Whether the edge is behind a load balancer."""
-        return False
+class EdgeOptions(SharedEdgeOptions, Options):
+    """Options that every engine of the edge layer has."""
 
 
 class ApplicationOptions(DataFolderOptions, Options):
