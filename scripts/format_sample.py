@@ -56,11 +56,11 @@ def write_first_state(file: Path) -> None:
 def write_state(desk_class: Any, file: Path) -> None:
     """Put two releases live, and keep a server's sealed copy and ledger."""
     file.write_text(CLUSTER + "  backup: {}\n")
-    if find("holdfast.components.galera:__name__"):
+    if find("holdfast.engines.database.mariadb:__name__", "holdfast.components.galera:__name__"):
         file.write_text(file.read_text() + "  mariadb: {kind: database, engine: galera}\n")
     output = SimpleNamespace(readouterr=lambda: SimpleNamespace(out="", err=""))
     desk = desk_class(file.parent, find("pytest:MonkeyPatch")(), output)
-    vault = find("holdfast.runner.vault:Vault").beside(file)
+    vault = find("holdfast.state.vault:Vault", "holdfast.runner.vault:Vault").beside(file)
     (getattr(vault, "set_operator_secret", None) or vault.give)("given/app/api_token", "a sample token")
     vault.save()
     for text in ("first", "second"):
@@ -76,15 +76,18 @@ def write_export(pack_command: Any, tree: Path) -> None:
     Path("export").mkdir()
     (tree / "uploads").mkdir()
     (tree / "uploads/photo.txt").write_text("a photo")
-    folder = find("holdfast.moving.uploads:UploadFolder")(None, "uploads", lambda argv: argv)
+    folder_class = find("holdfast.features.app_import.uploads:UploadFolder", "holdfast.moving.uploads:UploadFolder")
+    folder = folder_class(None, "uploads", lambda argv: argv)
     argv = pack_command([folder]) if hasattr(folder, "wrap_command") else pack_command(folder, ["uploads"])
     packed = subprocess.check_output(argv, env=os.environ | {"STATE_DIRECTORY": str(tree)})
     Path("export/files.tar.gz").write_bytes(gzip.compress(packed))
-    for engine, dump in (("postgres", "shop.sql"), ("galera", "mariadb.sql")):
+    make_portable = find("holdfast.features.app_export.streams:make_portable", "holdfast.moving.export:make_portable")
+    for engine, package, dump in (("postgres", "postgres", "shop.sql"), ("galera", "mariadb", "mariadb.sql")):
         path = Path(f"export/{engine}.sql.gz").resolve()
         path.write_bytes(gzip.compress((ROOT / "tests/data/dumps" / dump).read_bytes()))
-        if make_portable := find("holdfast.moving.export:make_portable"):
-            make_portable(find(f"holdfast.components.{engine}.dump_loading:DUMPS"), path)
+        if make_portable:
+            homes = (f"holdfast.engines.database.{package}", f"holdfast.components.{engine}")
+            make_portable(find(*(f"{home}.dump_loading:DUMPS" for home in homes)), path)
 
 
 def write_sample(tree: Path) -> None:
@@ -100,9 +103,11 @@ def write_sample(tree: Path) -> None:
     else:
         file.write_text(CLUSTER.replace(", database: database", ""))
         write_first_state(file)
-    if pack_command := find("holdfast.moving.export:pack_command"):
+    if pack_command := find(
+        "holdfast.features.app_export.streams:pack_command", "holdfast.moving.export:pack_command"
+    ):
         write_export(pack_command, tree)
-    if prices := find("holdfast.design.planning.prices:PRICES"):
+    if prices := find("holdfast.features.init.planning.prices:PRICES", "holdfast.design.planning.prices:PRICES"):
         Path("prices.yaml").write_text(prices)
     if (tree / "examples/plans").exists():
         shutil.copytree(tree / "examples/plans", "answers", ignore=shutil.ignore_patterns("*.md"))
