@@ -70,11 +70,7 @@ def test_an_option_of_the_edge_is_refused_in_its_place(option: str, hint: str) -
         ("'!!/bin/sh start.sh'", "write /bin/sh …"),
         ("'@/bin/sh start.sh'", "write /bin/sh …"),
         ("'\"+/bin/sh\"'", "write /bin/sh"),
-        ("./start.sh", "write sh start.sh"),
-        ("bin/serve --fast", "write env bin/serve …"),
-        ("web/main.py", "write python3 web/main.py"),
-        ("cd web && ./start", "write a script: sh start.sh"),
-        ("DEBUG=1 python3 main.py", "variables belong in `environment`"),
+        ("+serve && b", "write serve …"),
         ("say 'hello", "close every quote"),
         ("+", "for example, write `command: python3 -m shop`"),
         ('"a\\nb"', "put the lines into a script: sh start.sh"),
@@ -84,23 +80,6 @@ def test_a_command_that_would_not_start_or_as_root_is_refused(command: str, hint
     said = refused(text(app=f"command: {command}"))
     assert said.startswith("f:5:49: command of layer app ")
     assert said.endswith(f"; {hint}")
-
-
-@pytest.mark.parametrize(
-    ("command", "sign"),
-    [
-        ("server --port $PORT", "$PORT"),
-        ("server | tee log", "|"),
-        ("a && b", "&&"),
-        ("a > log", ">"),
-        ("a 2>&1", ">"),
-        ("a `date`", "`"),
-    ],
-)
-def test_a_command_that_waits_for_a_shell_is_pointed_out(command: str, sign: str) -> None:
-    (finding,) = weaknesses(read(text(app=f"command: '{command}'")))
-    assert repr(sign) in finding.message
-    assert finding.location == "layers.app.command"
 
 
 @pytest.mark.parametrize("command", ["sh -c 'exec server --port $PORT'", "pay --in $ --for 5$", "/opt/x/serve a&b"])

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from holdfast.config.errors import LocatedError, SpecError
 from holdfast.config.parse import parse
 from holdfast.config.schema import schema
+from holdfast.config.shell_lines import needs_shell
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File, fill_values, key_of, values_in
 from holdfast.core.design.design import Design, make_design
@@ -182,7 +183,9 @@ def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str
         assert faults
         assert all("\n" not in str(each) and 0 < each.line <= document.count("\n") + 1 for each in faults)
         return
-    wanted = shlex.split(text) if path[-1] == "command" else text
+    wanted = text
+    if path[-1] == "command":
+        wanted = ["/bin/bash", "-c", text.strip()] if needs_shell(text.strip()) else shlex.split(text)
     assert arrived(path, design) in (None, wanted)
     # A name of its own brings an application a way in.
     if (

@@ -13,6 +13,8 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, WithJsonSchema
 
+from holdfast.config.shell_lines import is_compound
+
 # Regular expressions for names.
 INTERFACE = "(?=.*[A-Za-z])[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}"
 PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
@@ -26,9 +28,6 @@ URL_PATH = '/[!"$-~]{0,2000}'
 TEXT_MAX_BYTES = 100_000
 # Command prefixes that systemd interprets, for example as "run with more privileges" or "ignore failure".
 _SYSTEMD_PREFIXES = "+!@:-|"
-_SHELL_BUILTINS = {".", "alias", "cd", "eval", "exec", "export", "set", "source", "ulimit", "umask", "unset"}
-# The interpreter for a script of the application, by file extension. Other files are started with `env`.
-_INTERPRETERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
 _SIZE_PREFIXES = "kmgt"
 
 
@@ -181,7 +180,7 @@ def check_url_path(value: str) -> str:
 
 
 def check_command(value: str) -> str:
-    """Validate a one-line command: a program and its arguments, run without a shell; "" for none."""
+    """Validate a one-line command: a program and its arguments, or a line for a shell; "" for none."""
     line = value.strip()
     if not line:
         return ""
@@ -190,10 +189,9 @@ def check_command(value: str) -> str:
     except ValueError as error:
         raise FieldError(f"cannot be split into words: {str(error).lower()}", "close every quote") from None
     if "\n" in line:
-        raise FieldError(
-            "must be one line, because it is not run by a shell", "put the lines into a script: sh start.sh"
-        )
-    _check_program(argv[0] if argv else "", arguments_placeholder=" …" if len(argv) > 1 else "")
+        raise FieldError("must be one line", "put the lines into a script: sh start.sh")
+    if line[0] in f"#{_SYSTEMD_PREFIXES}" or not is_compound(line):
+        _check_program(argv[0] if argv else "", arguments_placeholder=" …" if len(argv) > 1 else "")
     return line
 
 
@@ -211,24 +209,6 @@ def _check_program(program: str, arguments_placeholder: str) -> None:
         raise FieldError(f"must begin with a program, not with {program[0]!r}", hint)
     if program.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", program):
         raise FieldError(f"must begin with a program; {quote_input(program)} is a directory", example)
-    if "=" in program:
-        raise FieldError("must begin with a program, not with an assignment", "variables belong in `environment`")
-    if program in _SHELL_BUILTINS:
-        raise FieldError(f"must begin with a program; {program!r} is a shell builtin", "write a script: sh start.sh")
-    if "/" in program and not program.startswith("/"):
-        raise FieldError(
-            f"must begin with a program's name or absolute path, not {quote_input(program)}",
-            _interpreter_hint(program, arguments_placeholder),
-        )
-
-
-def _interpreter_hint(program: str, arguments_placeholder: str) -> str:
-    """Return a hint on how to start a program that was given by a relative path."""
-    if program.startswith("~"):
-        return "the application has no home directory: write the absolute path"
-    relative_path = program.removeprefix("./")
-    interpreter = _INTERPRETERS.get(relative_path.rpartition(".")[2], "env")
-    return f"write {interpreter} {program if interpreter == 'env' else relative_path}{arguments_placeholder}"
 
 
 def size_validator(example: str, units: tuple[str, ...], special_value: str = "") -> Callable[[Any], str]:

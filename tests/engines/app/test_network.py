@@ -186,7 +186,6 @@ def test_a_service_cannot_have_the_variables_of_the_database() -> None:
             f"{image('app', 'hosts: [a], host_port: 9001')}, {SEARCH.replace('port: 7700', 'host_port: 9001')}",
             "so could reach",
         ),
-        (image("app", "health: tcp"), "the edge checks applications with an HTTP request"),
         (image("app", "host_port: 80"), "1024"),
         ("app: {source: shop, command: shop, port: 80}", "port 80 needs root"),
         ("app: {source: shop, command: shop, host_port: 9001}", "only an image has a separate host port"),

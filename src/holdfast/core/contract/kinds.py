@@ -109,7 +109,7 @@ class LocalCacheTerms(Terms):
 class HttpTerms(Terms):
     """An application.
 
-    - ``health``: the path of its health check, which is requested with the host name ``health_host``.
+    - ``health``: the path of its health check, which is requested with the host name ``health_host``; or "tcp".
     - ``domains`` and ``path``: where it is served. Without domains it answers to any name.
     - ``awaits_import``: whether its data has yet to be imported. Until then, no visitor may reach it.
     - ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.

@@ -8,8 +8,11 @@ from pydantic import Field
 from holdfast.config.spec import ApplicationOptions, Layer, Spec
 from holdfast.core.contract.kinds import Terms
 
-# The value of the option ``health`` for a service that does not speak HTTP.
+# The value of the option ``health`` for an application that has no health path, or does not speak HTTP.
 TCP_HEALTH = "tcp"
+# An application behind the edge that has no health path must still answer, with any status: a server may open its
+# port and then fail to load its code, or hang. Few programs do much work for this path.
+ANY_ANSWER_PATH = "/robots.txt"
 
 
 class ServiceOptions(ApplicationOptions):

@@ -19,7 +19,7 @@ class Worker(Section):
 
     command: Command = Field(
         min_length=1,
-        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
+        description="Command to run. It may use `$PORT`, other variables and shell syntax such as `&&`.",
     )
     single: bool = Field(
         default=False,
@@ -43,7 +43,7 @@ class Job(Section):
 
     command: Command = Field(
         min_length=1,
-        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
+        description="Command to run. It may use `$PORT`, other variables and shell syntax such as `&&`.",
     )
     at: Calendar = Field(
         description="When the job runs, in the syntax of systemd's timers: 03:00, hourly, Mon 08:00, *:0/15."

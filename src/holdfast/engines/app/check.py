@@ -24,7 +24,10 @@ from holdfast.engines.app.writable import check_writable_paths, folders_in_code
 SOURCE_OPTIONS = ("build", "build_packages", "build_secrets", "requirements")
 
 # Options that do not apply to a container image.
-NON_IMAGE_OPTIONS = (*SOURCE_OPTIONS, "packages", "php")
+NON_IMAGE_OPTIONS = ("build", "build_packages", "requirements", "packages", "php")
+
+# Options that apply only to an image that is built here.
+DOCKERFILE_OPTIONS = ("build_context", "build_target", "build_args")
 
 # Variables that Holdfast sets for the application; a second value would conflict.
 RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL")
@@ -39,6 +42,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield from _check_name(spec, layer)
     for check_options in (
         _check_code_source,
+        _check_dockerfile_options,
         check_network,
         _check_environment,
         _check_database,
@@ -140,6 +144,17 @@ def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     if not options.source and re.search("[A-Z]", options.image.partition(":")[0]):
         hint = "if it is a file, set `source` to the directory that contains it"
         yield "image", f"{quote_input(options.image)} is not a valid image name: it contains capital letters", hint
+
+
+def _check_dockerfile_options(_spec: Spec, layer: Layer) -> Iterator[OptionError]:
+    options = AppOptions.of(layer)
+    for key in (*DOCKERFILE_OPTIONS, *(("build_secrets",) if options.image else ())):
+        if getattr(options, key) and not options.has_dockerfile:
+            yield key, "no Dockerfile is built", "remove it, or name the file: `source: ., image: Dockerfile`"
+    for name, text in options.build_args.items():
+        if REFERENCE.search(text):
+            hint = "an argument stays readable in the image; list a secret under `build_secrets` instead"
+            yield f"build_args.{name}", "a build cannot refer to secrets or to the cluster's variables", hint
 
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:

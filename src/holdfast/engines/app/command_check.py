@@ -23,7 +23,7 @@ class _Mistake(NamedTuple):
 _MISTAKES = (
     _Mistake(
         "command|workers.*",
-        r" --(daemon|daemonize|detach)( |$)|^(pm2|forever) start(?!.*--no-daemon)|gunicorn .*(?<= )-D( |$)",
+        r" --(daemon|daemonize|detach)( |$)|^(pm2|forever) start(?!.*--no-daemon)|gunicorn .*(?<= )-D( |$)| &$",
         "the program goes into the background, so systemd stops and restarts it endlessly",
         "run it in the foreground",
     ),
@@ -126,7 +126,7 @@ _NO_SUCH_DAY = re.compile(r"(^|[ -])(0?2-3[01]|(0?[469]|11)-31)( |$)")
 
 
 def commands_by_option(options: AppOptions) -> dict[str, str]:
-    """Return the commands that run without a shell, keyed by their option."""
+    """Return the commands of the web server, workers and jobs, keyed by their option."""
     by_option = {f"workers.{name}.command": worker.command for name, worker in options.workers.items()}
     by_option |= {f"schedule.{name}.command": job.command for name, job in options.schedule.items()}
     return {"command": options.command} | by_option

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Callable, Iterator
 
 from holdfast.config.options.volumes import container_root_prefix, id_map_options, unpack_options
+from holdfast.config.shell_lines import is_compound, needs_shell
 from holdfast.config.sources.recipe import Recipe
 from holdfast.config.spec import Layer
 from holdfast.core.contract.context import Context
@@ -18,6 +19,7 @@ from holdfast.core.contract.templates import render
 from holdfast.engines.app.environment import CA_FILE
 from holdfast.engines.app.network import podman_run_command
 from holdfast.engines.app.spec import (
+    ARCHIVE_SUFFIXES,
     REGISTRY_PASSWORD,
     SAFE_MOUNT_ROOT,
     AppOptions,
@@ -35,8 +37,6 @@ CONTAINER_PACKAGES = ("catatonit", "podman")
 INIT_PROGRAM, INIT_BASH = f"{LIBRARY}/container-init", "/run/holdfast-bash"
 PODMAN = "/usr/bin/podman --events-backend=none"
 IMAGE_CHECK_UNIT = "holdfast-image-check.service"
-# These suffixes distinguish an image archive from a Containerfile.
-ARCHIVE_SUFFIXES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _IMAGE_TAG = "holdfast/built"
 # This annotation of a container names the file with its variables, for `service/oci_hook.py`.
@@ -59,7 +59,7 @@ _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
     """Return the recipe that obtains an application's image. Raises ValueError if its Containerfile is missing."""
     options = AppOptions.of(layer)
-    if options.source and not options.image.endswith(ARCHIVE_SUFFIXES) and not read_file(options.image):
+    if options.has_dockerfile and not read_file(options.image):
         raise ValueError(f"it has no {options.image}")
     # Image layers are saved uncompressed, so that a server which receives the release can recognise the data that it
     # already has.
@@ -75,7 +75,7 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
         (*CONTAINER_PACKAGES, "nftables"),
         finish=final_commands,
         environment=_BUILD_ENVIRONMENT,
-        secrets=(REGISTRY_PASSWORD,) if options.registry else (),
+        secrets=(*((REGISTRY_PASSWORD,) if options.registry else ()), *options.build_secrets),
         on_server=True,
         what=options.image if options.source else "an image",
     )
@@ -83,9 +83,10 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
 
 def _login_commands(options: AppOptions) -> Iterator[str]:
     """Yield the command that logs in to the registry, if one is configured."""
-    user, _, registry = options.registry.partition("@")
+    user, _, registry = options.registry.rpartition("@")
     if user:
-        yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={shlex.quote(user)} --password-stdin {registry}'
+        login = f"podman login --username={shlex.quote(user)} --password-stdin {registry}"
+        yield f'printf %s "${REGISTRY_PASSWORD}" | {login}'
 
 
 def _obtain_image_command(options: AppOptions) -> str:
@@ -100,8 +101,20 @@ def _obtain_image_command(options: AppOptions) -> str:
     if options.image.endswith(ARCHIVE_SUFFIXES):
         load_command = f"{_UNPACKING_PODMAN} load --quiet --input={image}"
         return f'podman tag "$({load_command} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
-    # With --pull=newer, the build falls back to the cached base image if the registry is unreachable.
-    return f"{_UNPACKING_PODMAN} build --network=host --pull=newer --tag={_IMAGE_TAG} --file={image} ."
+    # With --pull=newer, the build falls back to the cached base image if the registry is unreachable. In podman's own
+    # format, SHELL would be ignored.
+    build_command = f"{_UNPACKING_PODMAN} build --network=host --pull=newer --format=docker --tag={_IMAGE_TAG}"
+    return f"{build_command} {shlex.join(_build_arguments(options))}"
+
+
+def _build_arguments(options: AppOptions) -> Iterator[str]:
+    if options.build_target:
+        yield f"--target={options.build_target}"
+    yield from (f"--build-arg={name}={text}" for name, text in options.build_args.items())
+    for name in options.build_secrets:
+        # Dockerfiles often spell a secret's ID in lowercase.
+        yield from (f"--secret=id={secret_id},env={name}" for secret_id in dict.fromkeys((name, name.lower())))
+    yield from (f"--file={options.image}", f"./{options.build_context}")
 
 
 def podman_files() -> Iterator[File]:
@@ -122,7 +135,14 @@ def container_command(context: Context, name: str, command: str, *, is_web_serve
     directory = current_release(context.layer)
     # The container writes its output to pipes, which podman forwards. With --log-driver=passthrough it would get the
     # journal's socket instead. A socket cannot be opened as /dev/stderr, so Apache, nginx and PHP would not start.
-    arguments = (f"--name={name}", "--replace", "--log-driver=none", f"oci:{directory}", *shlex.split(command))
+    arguments: tuple[str, ...] = (f"--name={name}", "--replace", "--log-driver=none", f"oci:{directory}")
+    if is_compound(command):
+        arguments += (INIT_BASH, "-c", command)
+    elif needs_shell(command):
+        # The container's init expands the line, so that an ENTRYPOINT gets the words and not the call of a shell.
+        arguments = ("--env=HOLDFAST_EXPAND=1", *arguments, command)
+    else:
+        arguments += tuple(shlex.split(command))
     run_command = podman_run_command(context, is_web_server=is_web_server)
     variables = f"--annotation={ENVIRONMENT_ANNOTATION}={environment_file(context.layer)}"
     linger = f"--env=HOLDFAST_LINGER_S={linger_s}"

@@ -46,9 +46,10 @@ def environment_variables(context: Context) -> dict[str, str]:
 
 
 def rewritten_database_url(context: Context) -> str:
-    """Return the database's own DATABASE_URL, quoted, if ``environment`` builds another form of it; otherwise ""."""
-    text = AppOptions.of(context.layer).environment.get("DATABASE_URL", "")
-    variables = _database_variables(context)
+    """Return the database's own DATABASE_URL, quoted, if the application gets another form of it; otherwise ""."""
+    options = AppOptions.of(context.layer)
+    text = options.environment.get("DATABASE_URL", "@@DATABASE_URL@@" if options.database_scheme else "")
+    variables = _engine_database_variables(context)
     own_references = set(REFERENCE.findall(text)).intersection(variables).difference(operator_variable_names(context))
     return systemd_value(variables["DATABASE_URL"]) if own_references else ""
 
@@ -160,6 +161,15 @@ def operator_variable_names(context: Context) -> tuple[str, ...]:
 
 
 def _database_variables(context: Context) -> dict[str, str]:
+    """Return the database's variables, with the option ``database_scheme`` applied to the URLs."""
+    variables = _engine_database_variables(context)
+    if scheme := AppOptions.of(context.layer).database_scheme:
+        urls = {name: url for name, url in variables.items() if name.endswith("_URL")}
+        variables |= {name: f"{scheme}:{url.partition(':')[2]}" for name, url in urls.items()}
+    return variables
+
+
+def _engine_database_variables(context: Context) -> dict[str, str]:
     """Return the variables with which the application connects to its database, as the engine defines them."""
     servers, routes = context.bindings_of(SqlTerms), context.bindings_of(LocalSqlTerms)
     if not servers or not routes:

@@ -119,9 +119,6 @@ def check_network(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
         yield "host_port", "only an image has a separate host port", "write `port` instead"
     if options.clients:
         yield from _check_service(spec, layer)
-    elif options.health == TCP_HEALTH:
-        hint = "write a path such as /, or make this an internal service with `clients`"
-        yield "health", "the edge checks applications with an HTTP request", hint
 
 
 def _check_service(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:

@@ -15,7 +15,7 @@ from holdfast.core.contract.probes import (
     host_state,
     http_request,
 )
-from holdfast.core.contract.services import TCP_HEALTH
+from holdfast.core.contract.services import ANY_ANSWER_PATH, TCP_HEALTH
 from holdfast.engines.app.readings import (
     read_connection,
     read_health,
@@ -40,9 +40,12 @@ def probes(context: Context) -> tuple[Probe, ...]:
     In a PHP site the default health path runs none of the site's code, so the site's home page is probed too.
     """
     options = AppOptions.of(context.layer)
-    is_tcp = options.health == TCP_HEALTH
-    health_probe = _tcp_probe(context) if is_tcp else _http_probe(context, "health", options.health, read_health)
-    web_probes = [health_probe]
+    if options.health != TCP_HEALTH:
+        web_probes = [_http_probe(context, "health", options.health, read_health)]
+    elif options.speaks_http:
+        web_probes = [_http_probe(context, "health", ANY_ANSWER_PATH, partial(read_health, any_status=True))]
+    else:
+        web_probes = [_tcp_probe(context)]
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     collect_notes = Call("holdfast.host.interruptions:collect", {"application": context.layer.name})

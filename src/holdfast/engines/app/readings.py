@@ -34,12 +34,14 @@ _REDIRECT_LOOP = (
 )
 
 
-def read_health(answer: Answer, host_header: str, path: str) -> Reading:
+def read_health(answer: Answer, host_header: str, path: str, any_status: bool = False) -> Reading:
     """Interpret the response to a health check, which requested ``path`` with the given Host header."""
     if "error" in answer:
         return Reading(State.DOWN, reason=answer["error"])
     status, location = str(answer["status"]), urlsplit(answer["headers"].get("location", ""))
     facts = {"status": status}
+    if any_status:
+        return Reading(State.OK, facts=facts)
     redirect_url = location._replace(path=location.path or "/").geturl()
     if status.startswith("3") and redirect_url == f"https://{host_header}{path}":
         return Reading(State.DOWN, reason=_REDIRECT_LOOP, facts=facts)
@@ -116,7 +118,7 @@ def read_single_workers(output: Output) -> Reading:
     return _read_lock_holder(status)
 
 
-def read_instance(answer: Answer, web_probe: str, **arguments: str) -> Reading:
+def read_instance(answer: Answer, web_probe: str, **arguments: object) -> Reading:
     """Read the answer of `collect_instance` in `service/single.py`.
 
     The web server's response is interpreted by the reader of the probe named ``web_probe``, which is called with

@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.common.debian import Debian
 from holdfast.config.fields import quote_input
+from holdfast.config.shell_lines import is_compound
 from holdfast.config.sources.recipe import Recipe
 from holdfast.config.spec import Layer
 from holdfast.engines.app.containers import container_recipe
@@ -205,6 +206,7 @@ def _composer_recipe(read_file: FileReader) -> Recipe | None:
 
 
 def interpreter_packages(command: str) -> tuple[str, ...]:
-    """Return the Debian package of the interpreter that a command starts with, if it is a known one."""
+    """Return the Debian package of each known interpreter that a command starts."""
     packages = {"node": "nodejs", "npm": "npm", "npx": "npm", "php": "php-cli"}
-    return tuple(packages[word] for word in shlex.split(command)[:1] if word in packages)
+    words = shlex.split(command)
+    return tuple(packages[word] for word in (words if is_compound(command) else words[:1]) if word in packages)

@@ -49,6 +49,8 @@ WritableFolder = Annotated[str, matching(r"((^|/)[A-Za-z0-9_][A-Za-z0-9_.-]*)+",
 
 # The URL path that health checks request, unless the option ``health`` names another.
 DEFAULT_HEALTH_PATH = "/healthz"
+# These suffixes distinguish an image archive from a Containerfile.
+ARCHIVE_SUFFIXES = (".tar", ".tar.gz", ".tgz")
 # When the standby site takes over, the previously active site needs at most this long to tell its workers to stop.
 SWITCH_NOTICE_S = 3
 
@@ -57,9 +59,14 @@ SWITCH_NOTICE_S = 3
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (not a password)
 
 ImageName = Annotated[
-    str, matching(r"([A-Za-z0-9][A-Za-z0-9._/:@-]*)?", "an image, or the file in the source that builds it")
+    str, matching(r"([A-Za-z0-9._][A-Za-z0-9._/:@-]*)?", "an image, or the file in the source that builds it")
 ]
-RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
+RegistryLogin = Annotated[str, matching(r"(\w\S*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
+UrlScheme = Annotated[str, matching(r"([a-z][a-z0-9+.-]{0,40})?", "a scheme such as postgres, without ://")]
+SourceFolder = Annotated[
+    str, matching(r"((?!\.\.(/|$))[\w.@+ -]+(/|$))*", "a folder inside `source`, such as backend")
+]
+StageName = Annotated[str, matching(r"([A-Za-z][A-Za-z0-9_.-]*)?", "the name of a stage, such as production")]
 # The value of ``database`` for an application that needs none.
 NO_DATABASE = "none"
 # Root bind-mounts the data folders of applications here, where an application cannot replace them with symlinks.
@@ -139,7 +146,8 @@ class AppOptions(ResourceOptions):
     )
     command: Command = Field(
         default="",
-        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
+        description="Command to run. It may use `$PORT`, other variables and shell syntax such as `&&`. "
+        "Optional with an image.",
     )
     php: DocumentRoot = Field(
         default="",
@@ -168,7 +176,7 @@ class AppOptions(ResourceOptions):
     health: HealthCheck = Field(
         default=DEFAULT_HEALTH_PATH,
         description="Path that answers 2xx or 3xx when all is well. For a PHP site, PHP itself answers /healthz. "
-        "Set it to `tcp` for an internal service that does not speak HTTP.",
+        "With `tcp`, an open port is enough: any answer counts, and an internal service need not speak HTTP.",
     )
     page_cache_s: int = Field(
         default=0,
@@ -228,7 +236,15 @@ class AppOptions(ResourceOptions):
     )
     build_secrets: tuple[Variable, ...] = Field(
         default=(),
-        description="Variables from `secret set` that the build may read, such as NPM_TOKEN. The others are hidden.",
+        description="Variables from `secret set` that the build may read, such as NPM_TOKEN. The others are hidden. "
+        "A Dockerfile gets them by `RUN --mount=type=secret,id=NPM_TOKEN`.",
+    )
+    build_context: SourceFolder = Field(
+        default="", description="Folder in `source` from which a Dockerfile copies. The default is all of `source`."
+    )
+    build_target: StageName = Field(default="", description="Stage of a Dockerfile to build, if not the last one.")
+    build_args: dict[Variable, Text] = Field(
+        default_factory=dict, description="Values for a Dockerfile's ARG lines. They are not secret."
     )
     database: str = Field(
         default="", description="Database layer that the application uses, or `none`. Required if there are several."
@@ -237,6 +253,11 @@ class AppOptions(ResourceOptions):
         default=False,
         description="Visitors get a 503 until `holdfast app import` has loaded the application's data, so that no "
         "stranger can complete its installer. Its workers and jobs are paused until then.",
+    )
+    database_scheme: UrlScheme = Field(
+        default="",
+        description="Scheme of the database's URLs, for a program that expects another one: postgres (as on Heroku), "
+        "postgresql+psycopg or mysql2.",
     )
     database_tls: bool = Field(
         default=True,
@@ -265,6 +286,16 @@ class AppOptions(ResourceOptions):
             # The validator expects a program as the first word, so give it a placeholder.
             return validate(f"entrypoint {text}").removeprefix("entrypoint ")
         return validate(text)
+
+    @property
+    def has_dockerfile(self) -> bool:
+        """Whether the application's image is built from a file in its source."""
+        return bool(self.source and self.image) and not self.image.endswith(ARCHIVE_SUFFIXES)
+
+    @property
+    def speaks_http(self) -> bool:
+        """Whether the application is known to speak HTTP. Only an internal service may use another protocol."""
+        return self.health != TCP_HEALTH or not self.clients
 
     @property
     def port_option(self) -> str:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from holdfast.common.quoting import systemd_word
 from holdfast.config.options.folders import MOUNT_ROOT
+from holdfast.config.shell_lines import needs_shell
 from holdfast.config.sources.recipe import split_release_name
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.live_import import opened_file
@@ -13,7 +14,6 @@ from holdfast.core.contract.hooks.site_state import GATE_PROGRAM, IN_CHARGE
 from holdfast.core.contract.kinds import LocalCacheTerms, LocalSqlTerms, SharedFolderTerms
 from holdfast.core.contract.parts import File, Package, Part, escape_marks
 from holdfast.core.contract.programs import LIBRARY, launcher_file
-from holdfast.core.contract.services import TCP_HEALTH
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.containers import (
     ENVIRONMENT_ANNOTATION,
@@ -117,6 +117,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
     bin_dirs = DEPENDENCY_BIN_DIRS if dependencies_digest else ()
     options = AppOptions.of(layer)
     container = name.removesuffix(".service").replace("@", f".{_INSTANCE}") if options.image else ""
+    if not container and needs_shell(command):
+        command = f"/bin/bash -c {shlex.quote(command)}"
     if container:
         linger_s = -1 if role.job else 0
         run_command = container_command(
@@ -164,7 +166,7 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         import_gate=import_gate,
         application=layer.name,
         stop_program=_STOP_PROGRAM,
-        speaks_http=role.is_web_server and options.health != TCP_HEALTH,
+        speaks_http=role.is_web_server and options.speaks_http,
         instance_unit=web_unit(layer) if options.single and role.is_single and not role.is_web_server else "",
         router_units=sorted(router_units - {""}),
     )

@@ -8,6 +8,7 @@ from holdfast.core.contract.context import Binding, Context, Declaration, Drain,
 from holdfast.core.contract.kinds import BalancerTerms, HttpTerms, TlsProxyTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import escape_marks
+from holdfast.core.contract.services import ANY_ANSWER_PATH, TCP_HEALTH
 from holdfast.engines.edge.haproxy import modes
 
 # The port on which a host reports the health of its applications.
@@ -36,6 +37,7 @@ class Application:
     """An application as the template `web.cfg.j2` sees it.
 
     - ``health``, ``health_host``: the path and the Host header of its health check.
+    - ``checks_only_port``: whether an open port counts as healthy, as long as the application does not hang.
     - ``servers``: its servers, by the names that `servers_by_name` gives them.
     - ``local_server``: its server on this host, or None.
     - ``tls_port``: the port that leads to each of its servers through TLS; 0 if requests are not encrypted.
@@ -46,6 +48,7 @@ class Application:
     name: str
     health: str
     health_host: str
+    checks_only_port: bool
     servers: dict[str, Binding[HttpTerms]]
     local_server: Binding[HttpTerms] | None
     tls_port: int
@@ -104,8 +107,11 @@ def applications(context: Context) -> list[Application]:
 def _application(context: Context, app: str, servers: dict[str, Binding[HttpTerms]], tls_port: int) -> Application:
     local_server = next((server for server in servers.values() if server.host == context.host), None)
     terms = (local_server or next(iter(servers.values()))).offer.terms
-    health, health_host = escape_marks(terms.health), escape_marks(terms.health_host)
-    return Application(app, health, health_host, servers, local_server, tls_port, terms.is_single, terms.is_cgi)
+    is_tcp = terms.health == TCP_HEALTH
+    health, health_host = escape_marks(ANY_ANSWER_PATH if is_tcp else terms.health), escape_marks(terms.health_host)
+    return Application(
+        app, health, health_host, is_tcp, servers, local_server, tls_port, terms.is_single, terms.is_cgi
+    )
 
 
 def _tls_ports(context: Context) -> dict[str, int]:
