@@ -61,6 +61,7 @@ nav:
           - Rehearse in the lab: how-to/provider-lab.md
       - Applications:
           - Your own application: how-to/another-app.md
+          - Releases and rollbacks: how-to/releases.md
           - One host at a time: how-to/single.md
           - PHP and WordPress: how-to/php.md
           - Container images: how-to/containers.md

@@ -75,7 +75,7 @@ def test_different_values_are_merged_and_the_same_one_is_refused(tmp_path: Path)
 def test_no_writer_goes_on_after_another_command_s_change(desk: Desk, write: Callable[[Path], None]) -> None:
     file, folder = desk.folder / "cluster.yaml", desk.folder / FOLDER
     write_layout(folder, layout_of(open_design(file)))
-    Releases(folder).begin_rollback("app")
+    Releases(folder).begin_rollback("app", 1)
     with command_in(folder, "apply"):
         (folder / "a-later-kind-of-state").write_text("by another command")
         with pytest.raises(FolderChangedError):

@@ -5,6 +5,7 @@ import shutil
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -150,6 +151,15 @@ def released(desk: Desk, *marks: str) -> Desk:
     shutil.copytree(desk.folder, copy, symlinks=True)
     _RELEASED[marks] = copy, deepcopy(desk.machines)
     return desk
+
+
+def interrupt(desk: Desk, at: str, *words: str) -> str:
+    """Run a command with Ctrl-C in place of the function ``at``; return what it said."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(f"holdfast.{at}", Mock(side_effect=KeyboardInterrupt))
+        code, _, said = desk.holdfast(*words, "-y")
+    assert code == Exit.INTERRUPTED
+    return said
 
 
 class Keyboard(io.StringIO):

@@ -149,7 +149,7 @@ class Cluster:
                 # Other commands may apply a plan without showing it, and the pause must be announced.
                 if step.pauses and not operation.command.startswith(("apply", "replace", "restore --survivor")):
                     raise RunError("the servers run a version before 1.1: update them with holdfast apply first")
-        with record_run(self.file, operation.command, self.design.digest) as run:
+        with record_run(self.file, operation.command, self.design.digest, operation.releases) as run:
             async with self.begin_run(run, operation.command) as ctx:
                 for step in operation.steps:
                     match step:

@@ -12,6 +12,7 @@ from holdfast.core.contract.task import Task
 from holdfast.core.design.design import Design
 from holdfast.core.errors import RunError
 from holdfast.core.plan.plan import Plan
+from holdfast.state.release_log import ReleaseRecord
 
 NO_BACKUPS = "this cluster has no backups: write `backup: {}` under `layers`, and apply"
 
@@ -76,11 +77,14 @@ class Operation:
 
     ``planned_s`` is the monotonic time at which the `Plan` among the steps was made. A plan is compared with the
     servers again before it is carried out, unless it is very recent.
+
+    ``releases`` are recorded in the log of releases.
     """
 
     command: str
     steps: tuple[OperationStep, ...]
     planned_s: float = -inf
+    releases: tuple[ReleaseRecord, ...] = ()
 
 
 def backup_tasks(

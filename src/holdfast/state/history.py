@@ -8,7 +8,7 @@ import json
 import os
 import socket
 from asyncio import CancelledError
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -17,12 +17,14 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.common.event import Event
-from holdfast.host import files
+from holdfast.host import files, records
 from holdfast.host.files import naming
 from holdfast.state.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
 # The files in a run's folder. The list of past runs is built from the SUMMARY_FILES alone.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
+# The key of `release_log.py` in run.json.
+RELEASES_KEY = "releases"
 # The file that holds the measurements of a run, by verb.
 RESULT_FILES = {
     "audit": "audit.json",
@@ -65,7 +67,7 @@ def get_operator_name() -> str:
 class Run:
     """The folder of one run, which holds its events and its result."""
 
-    def __init__(self, cluster_file: Path, command: str, digest: str) -> None:
+    def __init__(self, cluster_file: Path, command: str, digest: str, releases: Sequence[object] = ()) -> None:
         started_at, verb = datetime.now(UTC), command.partition(" ")[0]
         timestamp = f"{started_at:%Y%m%dT%H%M%S}.{started_at.microsecond // 1000:03}Z"
         folder_name = f"{timestamp}-{verb}-{digest[:12]}"
@@ -73,6 +75,8 @@ class Run:
         make_private_folder(self.folder)
         is_lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()
         details = {"verb": verb, "command": command, "digest": digest, "lab": is_lab}
+        if releases:
+            details[RELEASES_KEY] = records.dump(releases)
         self.write(
             "run.json", {"begun": started_at.isoformat(timespec="milliseconds"), "by": get_operator_name()} | details
         )
@@ -99,9 +103,9 @@ class Run:
 
 
 @contextmanager
-def record_run(cluster_file: Path, command: str, digest: str) -> Iterator[Run]:
+def record_run(cluster_file: Path, command: str, digest: str, releases: Sequence[object] = ()) -> Iterator[Run]:
     """Create a run's folder, and record the block's outcome: done, interrupted, or failed with the reason."""
-    run = Run(cluster_file, command, digest)
+    run = Run(cluster_file, command, digest, releases)
     try:
         yield run
     except (KeyboardInterrupt, CancelledError):

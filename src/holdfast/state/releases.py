@@ -194,14 +194,17 @@ class Releases:
         self._write(file, record)
 
     def history_before_rollback(self, layer: str) -> tuple[str, ...]:
-        """Return a layer's release history, including the last release if an unfinished rollback has removed it."""
+        """Return a layer's release history, including the releases that an unfinished rollback has removed."""
         history = self.history(layer)
-        recorded_history = _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}"))
-        return recorded_history if recorded_history[:-1] == history else history
+        record = _read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}")
+        recorded_history = _history_of(record)
+        # Before version 2.0, a rollback always went back by one release.
+        return recorded_history if recorded_history[: record.get("length", -1)] == history else history
 
-    def begin_rollback(self, layer: str) -> None:
+    def begin_rollback(self, layer: str, new_length: int) -> None:
         """Save the history, so that an interrupted rollback returns to the same release when it is run again."""
-        self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", {"line": self.history_before_rollback(layer)})
+        record = {"line": self.history_before_rollback(layer), "length": new_length}
+        self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", record)
 
     def end_rollback(self, layer: str) -> None:
         """Remove the record that `begin_rollback` has written, if there is one."""

@@ -1,7 +1,7 @@
 """Releases change when they are put live, and not when somebody only looks, says no, or cannot begin."""
 
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,7 +12,7 @@ from holdfast.core.contract.parts import Effect
 from holdfast.core.errors import RunError
 from holdfast.core.plan.plan import Change, Plan
 from holdfast.state.releases import Releases
-from tests.support.cli import Desk, a_shop, released
+from tests.support.cli import Desk, a_shop, interrupt, released
 
 pytestmark = pytest.mark.slow
 
@@ -152,14 +152,6 @@ def test_a_release_runs_no_migration_of_another_application(desk: Desk) -> None:
     pending = Change(Member("wiki", "a"), "once:before release", "~", Effect.NONE, "migrate")
     desk.monkeypatch.setattr(Cluster, "plan", AsyncMock(return_value=Plan("shop", "0" * 64, (pending,))))
     assert "other changes to make first (wiki@a)" in desk.holdfast("release", "-y")[2]
-
-
-def interrupt(desk: Desk, at: str, *words: str) -> str:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(f"holdfast.{at}", Mock(side_effect=KeyboardInterrupt))
-        code, _, said = desk.holdfast(*words, "-y")
-    assert code == Exit.INTERRUPTED
-    return said
 
 
 @pytest.mark.parametrize("verb", ["apply", "release"])

@@ -1,6 +1,7 @@
 """Change a running cluster. Every change, local or on a server, is shown and confirmed first."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 from holdfast.cli.aliases import respell_command
@@ -17,6 +18,7 @@ from holdfast.core.plan.output import plan_lines, step_lines
 from holdfast.core.plan.plan import Plan
 from holdfast.core.preflight.steps import require_preflight_pass
 from holdfast.state.host_keys import record_host_keys
+from holdfast.state.release_log import record_of_source
 from holdfast.state.releases import Releases
 from holdfast.state.vault import Vault
 
@@ -65,6 +67,9 @@ def apply_plan(
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
     """Confirm and carry out an operation that has already been shown."""
     confirm_changes(cluster, yes)
+    if any(isinstance(step, Plan) for step in operation.steps):
+        first_releases = (record_of_source(cluster.file, source) for source in _find_new_sources(cluster))
+        operation = replace(operation, releases=tuple(first_releases))
     build_missing_artifacts(cluster)
     with on_interrupt(f"run holdfast {respell_command(operation.command)} again to continue, or see holdfast status"):
         asyncio.run(cluster.carry_out(operation, lambda: _store_first_release(cluster), take_over))
@@ -87,10 +92,14 @@ def require_all_hosts(plan: Plan, consequence: str) -> None:
         raise UnreachableError("\n".join([*plan.unreachable.values(), consequence]))
 
 
+def _find_new_sources(cluster: Cluster) -> list[Source]:
+    releases = Releases.beside(cluster.file)
+    return [source for source in cluster.design.spec.sources.values() if not releases.history(source.name)]
+
+
 def _store_first_release(cluster: Cluster) -> None:
     """For each layer that has no release yet, store its source directory as a release and select that release."""
-    releases = Releases.beside(cluster.file)
-    new_sources = [source for source in cluster.design.spec.sources.values() if not releases.history(source.name)]
+    releases, new_sources = Releases.beside(cluster.file), _find_new_sources(cluster)
     for source in new_sources:
         store_release(cluster.file, cluster.design.spec, source)
     releases.select_releases({source.name: source.digest for source in new_sources})

@@ -1,7 +1,10 @@
-"""List the firing alerts, and send a test alert."""
+"""List the firing alerts, send a test alert, and announce releases."""
 
+import asyncio
 from collections.abc import Callable
 
+from holdfast.cli.terminal import say
+from holdfast.common.errors import KnownError
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.hooks.alerts import ActiveAlert, AlertCommands
 from holdfast.core.contract.probes import Output
@@ -32,6 +35,19 @@ async def send_test_alert(cluster: Cluster) -> str:
             return host
         reasons.append(f"{host}: {output.stderr.strip()}")
     raise RunError("; ".join(reasons) or NO_ALERT_RECEIVER)
+
+
+def announce(cluster: Cluster, text: str) -> None:
+    """Send news of a release to the receivers that want it. A failure is only reported: the release has happened."""
+    commands_by_host = cluster.design.hook_results_by_host(lambda engine: engine.monitoring.alert_commands)
+    if not any(commands.announce_argv(text) for commands in commands_by_host.values()):
+        return
+    try:
+        attempts = asyncio.run(_run_alert_command(cluster, lambda commands: commands.announce_argv(text)))
+        if all(output.exit_code for _, _, output in attempts):
+            raise RunError(attempts[0][2].stderr.strip() if attempts else "no host that sends alerts has answered")
+    except KnownError as error:
+        say(f"this could not be announced: {error}")
 
 
 async def _run_alert_command(

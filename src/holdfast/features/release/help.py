@@ -1,6 +1,6 @@
 """The help of ``release``."""
 
-from holdfast.cli.verbs import CHANGE, Verb
+from holdfast.cli.verbs import CHANGE, LOOK, Verb
 
 VERBS = {
     "release": Verb(
@@ -8,5 +8,10 @@ VERBS = {
         "Deploy a new release of the application, host by host.",
         ("holdfast release", "holdfast release --app news", "holdfast release rollback --app news"),
     ),
-    "release rollback": Verb(CHANGE, "Roll back to the previous release.", ("holdfast release rollback",)),
+    "release list": Verb(LOOK, "Releases with their time, operator, commit and outcome.", ("holdfast release list",)),
+    "release rollback": Verb(
+        CHANGE,
+        "Roll back to the previous release, or to any that is kept.",
+        ("holdfast release rollback", "holdfast release rollback 3f9c2a71"),
+    ),
 }

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from holdfast.cli.terminal import confirm, on_interrupt, print_error, say, show
 from holdfast.common.errors import KnownError, UsageError
+from holdfast.common.text import unique
 from holdfast.config.load import load, release_of
 from holdfast.config.spec import Source, Spec
 from holdfast.core.apply.drain import undrain_members
@@ -21,7 +22,9 @@ from holdfast.core.opening import cluster_of, refuse_during_live_import, without
 from holdfast.core.operation import Operation
 from holdfast.core.plan.output import plan_lines
 from holdfast.core.plan.plan import Plan
+from holdfast.features.release.listing import announce_outcome, find_kept_release, warn_of_newer_schema
 from holdfast.features.run.steps import run_as_application
+from holdfast.state.release_log import ReleaseRecord, find_commit, read_release_log, record_of_source
 from holdfast.state.releases import RELEASES_KEPT, Releases
 
 # The digests of an application's releases, oldest first. The last one is the live release.
@@ -31,35 +34,48 @@ ReleaseHistory = tuple[str, ...]
 def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
     """Release the current contents of an application's source directory, after confirmation."""
     spec = load(file)
-    source = _select_source(file, spec, name)
+    source = select_source(file, spec, name)
     new_source = replace(source, digest=release_of(file, spec, source))
     old_history, app_argument = Releases.beside(file).history(source.name), release_argument(spec, source.name)
     other_releases = (digest for digest in old_history if digest != new_source.digest)
     history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
     cluster = _cluster_with_release(file, spec, source.name, history, timeout_s)
     hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
-    _roll_out(cluster, source.name, old_history, history, lambda: store_release(file, spec, new_source), hint, yes)
+    record = record_of_source(file, new_source)
+    _roll_out(cluster, record, old_history, history, lambda: store_release(file, spec, new_source), hint, yes)
 
 
-def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without: Sequence[str] | None) -> None:
-    """Make an application's previous release live, or continue an interrupted rollback. Raises RunError."""
+def roll_back_release(
+    file: Path, app: str, target: str, yes: bool, timeout_s: float, without: Sequence[str] | None
+) -> None:
+    """Make the release ``target`` live again. Raises RunError, UsageError.
+
+    Without a target, this continues an interrupted rollback, or else goes back to the previous release.
+    """
     spec = load(file)
-    layer = _select_source(file, spec, app).name
+    layer = select_source(file, spec, app).name
     releases = Releases.beside(file)
     old_history = releases.history_before_rollback(layer)
-    history = old_history[:-1]
+    log, history = read_release_log(file, layer), releases.history(layer)
+    if target and history:
+        history = old_history[: old_history.index(find_kept_release(old_history, log, target)) + 1]
+    elif history == old_history:
+        history = history[:-1]
     if not history:
         raise RunError("there is no earlier release to go back to")
-    prefix = "continuing the rollback to" if releases.history(layer) == history else "the previous release is"
-    say(f"{prefix} {history[-1][:12]}")
-    hint = f"run holdfast release rollback{release_argument(spec, layer)} again to continue"
+    is_resumed = old_history != history == releases.history(layer)
+    say(f"{'continuing the rollback' if is_resumed else 'rolling back'} to {history[-1][:12]}")
+    for warning in unique(warn_of_newer_schema(log, history[-1])):
+        print_error(warning)
+    hint = f"run {f'holdfast release rollback {target}'.strip()}{release_argument(spec, layer)} again to continue"
     cluster = _cluster_with_release(file, spec, layer, history, timeout_s, without)
-    _roll_out(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
+    record = ReleaseRecord(layer, history[-1], "rollback", find_commit(log, history[-1]))
+    _roll_out(cluster, record, old_history, history, lambda: releases.begin_rollback(layer, len(history)), hint, yes)
     for host in sorted(cluster.excluded_hosts):
         say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
 
 
-def _select_source(file: Path, spec: Spec, app: str) -> Source:
+def select_source(file: Path, spec: Spec, app: str) -> Source:
     """Return the source of the application ``app``, or of the only application if ``app`` is empty.
 
     Raises RunError if no layer has a source, and UsageError if ``app`` is unknown, or is empty although there are
@@ -93,7 +109,7 @@ def _cluster_with_release(
 
 def _roll_out(
     cluster: Cluster,
-    layer: str,
+    record: ReleaseRecord,
     old_history: ReleaseHistory,
     history: ReleaseHistory,
     prepare: Callable[[], None],
@@ -104,7 +120,7 @@ def _roll_out(
 
     ``prepare`` runs just before the new history is saved. ``resume_hint`` is printed after an interruption.
     """
-    releases = Releases.beside(cluster.file)
+    layer, releases = record.application, Releases.beside(cluster.file)
     plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
     require_all_hosts(plan, "nothing was released")
     _refuse_unrelated_changes(cluster, layer, plan)
@@ -120,11 +136,14 @@ def _roll_out(
         select_release()
         releases.mark_live()
         if plan.unfinished:
-            asyncio.run(cluster.apply(plan, "release"))
+            asyncio.run(cluster.carry_out(Operation("release", (plan,), releases=(record,))))
+            announce_outcome(cluster, layer)
             _purge_cache(cluster, layer)
         releases.end_rollback(layer)
         say("nothing to change: every host runs this release")
         return
+    if record.commit:
+        say(f"commit {record.commit}")
     show(plan_lines(plan, diffs=False))
     has_migration = any(change.is_migration for change in plan.changes)
     if has_migration and (stall_warning := asyncio.run(_describe_migration_stall(cluster, layer))):
@@ -135,17 +154,21 @@ def _roll_out(
     build_missing_artifacts(cluster)
     with on_interrupt(f"{resume_hint}; if `before_release` is running, it will run to completion"):
         try:
-            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
+            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s, (record,)), select_release))
         except RunError as error:
             if not is_selected or history == old_history:
                 raise
             print_error(str(error))
-            _undo_failed_rollout(cluster, layer, old_history)
+            try:
+                _undo_failed_rollout(cluster, layer, old_history)
+            finally:
+                announce_outcome(cluster, layer)
             raise RunError(f"release {old_history[-1][:12]} is live again on every host") from None
     _purge_cache(cluster, layer)
     releases.end_rollback(layer)
     releases.prune()
-    say("released. Next: holdfast status")
+    announce_outcome(cluster, layer)
+    say(f"{'released' if record.action == 'release' else 'rolled back'}. Next: holdfast status")
 
 
 def _purge_cache(cluster: Cluster, layer: str) -> None:
@@ -194,7 +217,8 @@ def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) 
         cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.excluded_hosts)
     )
     try:
-        asyncio.run(previous_cluster.apply(asyncio.run(previous_cluster.plan()), "rollback"))
+        plan, record = asyncio.run(previous_cluster.plan()), ReleaseRecord(layer, history[-1], "undo")
+        asyncio.run(previous_cluster.carry_out(Operation("rollback", (plan,), releases=(record,))))
     except KnownError:
         asyncio.run(_undrain_application(previous_cluster, layer))
         raise

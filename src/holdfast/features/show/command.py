@@ -80,7 +80,7 @@ def show_history(
     if cluster.vault.is_new:
         say("this folder has no cluster state: if the cluster already runs, fetch its history with holdfast join")
     else:
-        asyncio.run(_pull_runs(cluster))
+        asyncio.run(pull_history(cluster))
     runs = past_runs(file)
     if not run:
         emit(output, {"runs": [to_json_data(summary) for summary in runs]}, history_lines(runs))
@@ -90,7 +90,7 @@ def show_history(
         raise UsageError(f"there is no run {run}: holdfast show history lists them")
 
 
-async def _pull_runs(cluster: Cluster) -> None:
+async def pull_history(cluster: Cluster) -> None:
     """Download the records of other operators' commands from the servers."""
     async with cluster.open_fleet() as fleet:
         try:

@@ -98,8 +98,11 @@ class AlertCommands:
     - ``read``: parses the output of ``list_argv``, or raises ValueError.
     - ``test_argv``: sends a test alert, and waits until all receivers accept it or one refuses it. It is empty if
       there are no receivers.
+    - ``announce_argv``: given a line of news, returns the command that queues it for the receivers that want news of
+      releases. The command is empty if none does.
     """
 
     list_argv: tuple[str, ...]
     read: Callable[[Output], tuple[ActiveAlert, ...]]
     test_argv: tuple[str, ...]
+    announce_argv: Callable[[str], tuple[str, ...]] = lambda _text: ()

@@ -1,14 +1,15 @@
-"""Commands that list the active alerts and send a test alert."""
+"""Commands that list the active alerts, send a test alert, and announce a release."""
 
 import json
 from datetime import datetime
 
 from holdfast.common.quoting import shell_argv
+from holdfast.common.text import clean
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.alerts import ActiveAlert, AlertCommands
 from holdfast.core.contract.probes import Output
 from holdfast.engines.metrics.prometheus.build import ALERTMANAGER_PORT, TLS
-from holdfast.engines.metrics.prometheus.routes import OPERATORS_RECEIVER
+from holdfast.engines.metrics.prometheus.routes import OPERATORS_RECEIVER, RELEASE_ALERT
 from holdfast.engines.metrics.prometheus.spec import MetricsOptions, server_hosts
 from holdfast.engines.metrics.silences import find_acknowledger
 
@@ -41,6 +42,13 @@ while [ "$(accepted "$@")" -lt "$wanted" ]; do
     sleep 1
 done
 """
+# Alertmanager drops an alert that it has sent before, so each gets the time as a label. It expires after 5 minutes.
+# Arguments: the alert's name, its annotations as JSON, and the curl command.
+ANNOUNCE_SCRIPT = """
+name=$1 annotations=$2; shift 2
+printf '[{"labels": {"alertname": "%s", "severity": "info", "time": "%s"}, "annotations": %s}]' \\
+    "$name" "$(date +%s.%N)" "$annotations" | "$@" --fail --json @-
+"""
 
 
 def alert_commands(context: Context) -> AlertCommands | None:
@@ -53,7 +61,15 @@ def alert_commands(context: Context) -> AlertCommands | None:
     receiver_count = len(MetricsOptions.of(context.layer).alerts)
     test_argv = shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), base_url, *curl) if receiver_count else ()
     list_argv = (*curl, "--fail", "--fail-early", "--write-out", r"\n", list_url, f"{base_url}/api/v2/silences")
-    return AlertCommands(list_argv, read_alerts, test_argv)
+
+    def announce_argv(text: str) -> tuple[str, ...]:
+        if not any(receiver.releases for receiver in MetricsOptions.of(context.layer).alerts):
+            return ()
+        # Chat services read <…> and […](…) as mentions and links.
+        annotations = json.dumps({"what": clean(text).translate(str.maketrans("<>[]", "()()"))})
+        return shell_argv(ANNOUNCE_SCRIPT, RELEASE_ALERT, annotations, *curl, f"{base_url}/api/v2/alerts")
+
+    return AlertCommands(list_argv, read_alerts, test_argv, announce_argv)
 
 
 def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:

@@ -8,6 +8,8 @@ from holdfast.engines.metrics.prometheus.alerts import DIED_RECENTLY
 from holdfast.engines.metrics.prometheus.spec import MetricsOptions, Receiver
 
 OPERATORS_RECEIVER, HEARTBEAT_RECEIVER, NULL_RECEIVER = "people", "heartbeat", "nobody"
+# News of a release travels as an alert of this name, to a receiver of its own.
+RELEASE_ALERT, RELEASES_RECEIVER = "Release", "releases"
 
 
 def configuration(
@@ -23,11 +25,21 @@ def configuration(
     a consequence of a dead host are inhibited.
     """
     operators_receiver: dict[str, Any] = {"name": OPERATORS_RECEIVER}
+    releases_receiver: dict[str, Any] = {}
     for index, receiver in enumerate(options.alerts):
         config_key, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
         if mail_service and receiver.mail and not receiver.mail.server:
             settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
         operators_receiver.setdefault(config_key, []).append({"send_resolved": True, **settings})
+        if receiver.releases:
+            text = {"text": "{{ .CommonAnnotations.what }}"} if "text" in settings else {}
+            releases_receiver.setdefault(config_key, []).append({"send_resolved": False, **settings, **text})
+    releases_route = {
+        "matchers": [f'alertname="{RELEASE_ALERT}"'],
+        "receiver": RELEASES_RECEIVER,
+        "group_by": ["..."],
+        "group_wait": "0s",
+    }
     heartbeat_receiver: dict[str, Any] = {"name": HEARTBEAT_RECEIVER}
     if options.heartbeat:
         heartbeat_receiver["webhook_configs"] = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}]
@@ -49,6 +61,7 @@ def configuration(
                     "repeat_interval": "1m",
                 },
                 {"matchers": [f'alertname="{DIED_RECENTLY}"'], "receiver": NULL_RECEIVER},
+                *([releases_route] if releases_receiver else []),
             ],
         },
         "inhibit_rules": [
@@ -60,6 +73,7 @@ def configuration(
             operators_receiver,
             heartbeat_receiver,
             {"name": NULL_RECEIVER},
+            *([{"name": RELEASES_RECEIVER, **releases_receiver}] if releases_receiver else []),
         ],
     }
 

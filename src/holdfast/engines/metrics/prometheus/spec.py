@@ -32,7 +32,7 @@ class Mail(Section):
 
 
 class Receiver(Section):
-    """A receiver of alerts; set exactly one of its keys. Secret URLs are kept in files beside the cluster file."""
+    """A receiver of alerts; set exactly one channel. Secret URLs are kept in files beside the cluster file."""
 
     mail: Mail | None = Field(default=None, description="Send the alerts by mail.")
     slack: str = Field(
@@ -43,6 +43,7 @@ class Receiver(Section):
     webhook: str = Field(
         default="", description="File with any other URL, which receives JSON in Alertmanager's webhook format."
     )
+    releases: bool = Field(default=False, description="Whether it is also told of releases and rollbacks.")
 
 
 class MetricsOptions(MonitoringOptions):
@@ -105,7 +106,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield a problem for a receiver without exactly one channel, or with incomplete mail settings."""
     for index, receiver in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
-        channels = [name for name in Receiver.model_fields if getattr(receiver, name)]
+        channels = [name for name in ("mail", "slack", "teams", "webhook") if getattr(receiver, name)]
         if len(channels) != 1:
             message = "a receiver needs exactly one of `mail`, `slack`, `teams` and `webhook`"
             yield Problem(path, message, "write each as a separate item")
