@@ -17,6 +17,7 @@ from tests.support.lab.cluster import NEVER, LabCluster, cluster, shared_cluster
 from tests.support.lab.engines import Database, database, engine, for_another_engine
 from tests.support.lab.measurements import FIGURES, Measured, measured, table
 from tests.support.lab.programs import programs
+from tests.support.lab.session_labs import SessionLabs
 
 __all__ = ["agency", "cluster", "database", "engine", "measured", "programs", "shared_cluster"]
 
@@ -28,6 +29,10 @@ class Witness(Protocol):
     def evidence(self) -> str:
         """Return lines that help to understand a failure."""
         ...
+
+
+def pytest_configure(config):
+    config.pluginmanager.register(SessionLabs())
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
