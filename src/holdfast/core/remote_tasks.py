@@ -4,12 +4,15 @@ A task that is already done is skipped, and one that is still running is not sta
 """
 
 import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from holdfast.common.event import Event
 from holdfast.common.progress import Progress, ProgressMeter
 from holdfast.core import agent
 from holdfast.core.agent import Data, HelperError
-from holdfast.core.apply.gate import observe_members, wait_for
+from holdfast.core.apply.gate import MAX_LINE_LENGTH, SEARCHED_LINES, observe_members, wait_for
 from holdfast.core.context import RunContext
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Once
@@ -17,6 +20,7 @@ from holdfast.core.contract.task import Task
 from holdfast.core.errors import RunError
 from holdfast.core.service.requests import TASK, TaskRequest
 from holdfast.core.service.task import RESET_FAILED_ARGV
+from holdfast.core.status.log_excerpts import JournalLine, failure_line, without_json
 from holdfast.ssh.connection import WireError
 
 
@@ -48,6 +52,7 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
         TaskRequest(
             what=description, argv=part.argv, timeout_s=part.timeout_s, low_priority=False, stream_output=True
         ),
+        partial(ctx.design.components[member.component].diagnostics.explain_failure, ctx.design.contexts[member]),
     )
 
 
@@ -57,15 +62,29 @@ async def follow(ctx: RunContext, host: str, task: Data) -> None:
     await _run_task(ctx, host, TaskRequest(what=task["what"], argv=()))
 
 
-async def _run_task(ctx: RunContext, host: str, request: TaskRequest) -> None:
-    """Start a task on a host, or attach to the running one, and report its output until it ends."""
+def _summarize_output(lines: Sequence[str]) -> str:
+    """Return the last error and the final line of output that the operator has already seen in full."""
+    *earlier_lines, final_line = lines
+    error = failure_line([JournalLine(number / len(lines), "", line) for number, line in enumerate(earlier_lines)])
+    return " / ".join(filter(None, (error or "".join(earlier_lines[-1:]), final_line)))
+
+
+async def _run_task(
+    ctx: RunContext, host: str, request: TaskRequest, explain: Callable[[Sequence[str]], str] = lambda _lines: ""
+) -> None:
+    """Start a task on a host, or attach to the running one, and report its output until it ends.
+
+    ``explain`` returns the likely cause of a failure, given the last lines of streamed output.
+    """
     description = request["what"]
     answer: Data = {}
-    meter = ProgressMeter()
+    meter, lines = ProgressMeter(), deque[str](maxlen=SEARCHED_LINES)
     try:
         async for event in agent.events(ctx.fleet.wires[host], TASK, request):
             if event["event"] == "note":
-                ctx.report(f"{host}: {ctx.redact(event['text'])}")
+                # Redact first as well, because reading the JSON changes how a secret is spelled.
+                lines.append(ctx.redact(without_json(ctx.redact(event["text"]))))
+                ctx.report(f"{host}: {lines[-1]}")
             elif event["event"] == "progress":
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
                 pace = meter.format_pace() if is_working else ""
@@ -80,7 +99,11 @@ async def _run_task(ctx: RunContext, host: str, request: TaskRequest) -> None:
         raise WireError(f"{error}\n{description}: still running on {host}. {hint}") from error
     if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
-        raise RunError(f"{description} failed: {ctx.redact(answer['summary'])}")
+        summary = ctx.redact(answer["summary"])
+        if request.get("stream_output") and lines:
+            summary = f"exit code {answer['exit_code']}: {_summarize_output(lines)}"
+        cause = explain([line[:MAX_LINE_LENGTH] for line in lines])
+        raise RunError(f"{description} failed: {summary}" + (f"\nlikely cause: {cause}" if cause else ""))
     if not request.get("stream_output"):
         for line in answer["last_lines"]:
             ctx.report(f"{host}: {ctx.redact(line)}")

@@ -144,7 +144,7 @@ def test_a_service_needs_neither_edge_nor_http() -> None:
     client = "app: {source: shop, command: shop, hosts: [a]}"
     design = build_design(cluster_file(f"{client}, {SEARCH.replace('port', 'health: tcp, port')}"))
     assert "httpchk" not in files(design, "haproxy")[CONFIG]
-    probe, _interruptions = design.components["search"].probes(design.contexts[Member("search", "b")])
+    probe, *_reports = design.components["search"].probes(design.contexts[Member("search", "b")])
     assert reading_of(probe, {"connected": True}).state is State.OK
     assert reading_of(probe, {"error": "nothing listens on port 8123"}).state is State.DOWN
     assert reading_of(probe, {}).state is State.UNKNOWN
@@ -153,7 +153,7 @@ def test_a_service_needs_neither_edge_nor_http() -> None:
 def test_a_single_service_without_http_is_waited_for_and_probed() -> None:
     design = build_design(text_of(CLIENT, SEARCH.replace("port", "health: tcp, single: true, port")))
     assert "retries 120\n" in files(design, "haproxy")[CONFIG]
-    probe, _interruptions = design.components["search"].probes(design.contexts[Member("search", "b")])
+    probe, *_reports = design.components["search"].probes(design.contexts[Member("search", "b")])
     holder = {"guard": "active", "host": "b", "here": True, "units": [], "jobs": {}}
     assert reading_of(probe, holder | {"health": {"connected": True}}).state is State.OK
     assert reading_of(probe, holder | {"health": {"error": "nothing listens on port 8123"}}).state is State.DOWN

@@ -32,23 +32,23 @@ def image_storage() -> Path:
     storage, stamp = CACHE / "registry", CACHE / "built"
     if stamp.exists() and stamp.read_text() == digest:
         return storage
-    context = _prepare_context()
+    context = prepare_context(SOURCES)
     with serving(CACHE, storage, LOCAL_REGISTRY):
-        _build(context, "node", NODE_IMAGE)
-        _push(NODE_IMAGE)
+        build_stage(context, "node", NODE_IMAGE)
+        push_image(NODE_IMAGE)
         for product in PRODUCTS:
-            _build(context, product, product)
+            build_stage(context, product, product)
             for tag in TAGS:
                 _add_name_file(product, f"{product}:{tag}")
-                _push(f"{product}:{tag}")
+                push_image(f"{product}:{tag}")
     stamp.write_text(digest)
     return storage
 
 
-def _prepare_context() -> Path:
+def prepare_context(sources: Path) -> Path:
     """Return a folder with the sources, and a minimal Debian that trusts this computer's authorities."""
     context = CACHE / "context"
-    shutil.copytree(SOURCES, context, dirs_exist_ok=True)
+    shutil.copytree(sources, context, dirs_exist_ok=True)
     if not (context / "debian.tar").exists():
         options = [f"--dpkgopt=path-exclude={path}" for path in UNUSED_PATHS]
         options += ["--include=ca-certificates", f"--customize-hook=upload {CA_BUNDLE} {CA_BUNDLE}"]
@@ -63,7 +63,7 @@ def _buildah(*arguments: str | Path) -> None:
     subprocess.run((*BUILDAH, *arguments), check=True)
 
 
-def _build(context: Path, stage: str, name: str) -> None:
+def build_stage(context: Path, stage: str, name: str) -> None:
     micromamba = shutil.which("micromamba")
     assert micromamba, "the images take Gitea and Node from conda-forge: install micromamba"
     options = ("--layers", "--isolation=chroot", f"--volume={micromamba}:/usr/bin/micromamba:ro")
@@ -78,5 +78,5 @@ def _add_name_file(image: str, name: str) -> None:
     _buildah("build", "--isolation=chroot", f"--tag={name}", context)
 
 
-def _push(name: str) -> None:
+def push_image(name: str) -> None:
     _buildah("push", "--quiet", "--tls-verify=false", f"localhost/{name}", f"docker://{LOCAL_REGISTRY}/{name}")

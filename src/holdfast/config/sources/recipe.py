@@ -10,6 +10,11 @@ _DIGEST_SEPARATOR = "+"
 # The nftables table that restricts a build while it runs.
 BUILD_TABLE = "holdfast_build"
 
+# This variable is set for the commands of a build that must use neither cached layers nor a cached base image.
+REBUILD_VARIABLE = "HOLDFAST_REBUILD"
+# A release that is built again gets a new beginning of its name. This much of a name is shown, and names its folder.
+_SHORT_NAME_LENGTH = 12
+
 
 @dataclass(frozen=True, slots=True)
 class Recipe:
@@ -20,7 +25,7 @@ class Recipe:
     - ``packages``: Debian packages that are installed for the build.
     - ``install``: commands that install the dependencies into a separate directory.
     - ``inputs``: the only files that ``install`` can read, as name → text. All releases with the same inputs
-      share their dependencies.
+      share their dependencies. With ``on_server``, these files are added to the source instead.
     - ``finish``: commands that run afterwards in the release directory, and may add files to it.
     - ``environment``: the variables for the ``finish`` commands.
     - ``secrets``: the operator-set variables that ``install`` and ``finish`` may read. All other operator-set
@@ -70,6 +75,16 @@ class Recipe:
 def release_name(files_digest: str, dependencies: str) -> str:
     """Return the name of a release from the digests of its own files and of its dependencies."""
     return _DIGEST_SEPARATOR.join(filter(None, (files_digest, dependencies)))
+
+
+def rebuilt_release_name(release: str, occasion: str) -> str:
+    """Return the name of another build of a release. ``occasion`` is any text that no earlier build had."""
+    return _digest(release, occasion)[:_SHORT_NAME_LENGTH] + release[_SHORT_NAME_LENGTH:]
+
+
+def has_same_source(release: str, other_release: str) -> bool:
+    """Return whether two releases are builds of the same files with the same recipe."""
+    return release[_SHORT_NAME_LENGTH:] == other_release[_SHORT_NAME_LENGTH:]
 
 
 def split_release_name(release: str) -> tuple[str, str]:

@@ -22,7 +22,7 @@ from holdfast.core.errors import GateError, UnreachableError
 from holdfast.core.fleet import Fleet, observe, probes_of
 from holdfast.core.service.requests import DISK_TRAFFIC, DiskTrafficRequest
 from holdfast.core.status.journals import search_journal
-from holdfast.core.status.log_excerpts import JournalLine, failure_line
+from holdfast.core.status.log_excerpts import RECENT_S, JournalLine, failure_line, is_noise, without_json
 from holdfast.core.status.status import NON_VITAL_WAIT_S
 from holdfast.ssh.connection import WireError
 
@@ -261,16 +261,29 @@ async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], h
         exited_units = tuple(unit for unit, count in reading.restart_counts.items() if count)
         units = exited_units if exited_units and reading.state is not State.DOWN else _probed_units(ctx, member)
         log_lines = await _read_journal(ctx, member.host, units)
-        excerpt = (
-            "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-SHOWN_LINES:]) or "(none)"
-        )
+        # A program that keeps exiting would otherwise show only the end of its stack trace, and systemd's restarts.
+        own_lines = [line for line in log_lines if not is_noise(_to_journal_line(line))] or log_lines
+        shown = (f"{line.at.astimezone():%H:%M:%S} {without_json(line.text)}" for line in own_lines[-SHOWN_LINES:])
+        excerpt = "\n".join(shown) or "(none)"
         texts.append(f"last journal lines of {member.name}:\n{excerpt}")
         # Show the error separately, because the last lines often contain only the end of a stack trace.
         if error := _find_error_line(log_lines):
-            texts.append(f"last error of {member.name}: {error}")
+            texts.append(f"last error of {member.name}: {without_json(error)}")
+        recent_lines = (line for line in log_lines if (log_lines[-1].at - line.at).total_seconds() < RECENT_S)
+        if cause := await _explain_failure(ctx, member, [without_json(line.text) for line in recent_lines]):
+            texts.append(f"likely cause: {cause}")
     details = ctx.redact("\n".join(texts))
     detail_lines = (line[:MAX_LINE_LENGTH] for line in details.split("\n"))
     return "\n".join((f"{headline}: {_describe_pending(pending)}", *detail_lines))
+
+
+async def _explain_failure(ctx: RunContext, member: Member, lines: list[str]) -> str:
+    """Return the engine's own explanation of why a member does not start; "" if it has none."""
+    diagnostics, context = ctx.design.components[member.component].diagnostics, ctx.design.contexts[member]
+    if (argv := diagnostics.failure_evidence(context)) and (wire := ctx.fleet.wires.get(member.host)):
+        with suppress(WireError):
+            lines = [*lines, *(await wire.run(argv, timeout_s=JOURNAL_TIMEOUT_S)).stdout.splitlines()]
+    return diagnostics.explain_failure(context, [line[:MAX_LINE_LENGTH] for line in lines])
 
 
 async def fetch_last_error(ctx: RunContext, host: str, unit: str) -> str:
@@ -279,7 +292,11 @@ async def fetch_last_error(ctx: RunContext, host: str, unit: str) -> str:
 
 
 def _find_error_line(log_lines: Iterable[LogLine]) -> str:
-    return failure_line([JournalLine(line.at.timestamp(), line.unit, line.text) for line in log_lines])
+    return failure_line([_to_journal_line(line) for line in log_lines])
+
+
+def _to_journal_line(line: LogLine) -> JournalLine:
+    return JournalLine(line.at.timestamp(), line.unit, line.text)
 
 
 async def _read_journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> tuple[LogLine, ...]:

@@ -9,7 +9,7 @@ from holdfast.cli.terminal import confirm, on_interrupt, say, show
 from holdfast.config.errors import SourceError
 from holdfast.config.load import recipe_of, release_of, tree_of
 from holdfast.config.sources.project_folder import SourceFiles
-from holdfast.config.sources.recipe import split_release_name
+from holdfast.config.sources.recipe import REBUILD_VARIABLE, has_same_source, split_release_name
 from holdfast.config.spec import Source, Spec
 from holdfast.core.cluster import Cluster
 from holdfast.core.errors import RunError, UnreachableError
@@ -123,7 +123,7 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
 
 def _differs_from_release(file: Path, spec: Spec, source: Source) -> bool:
     try:
-        return release_of(file, spec, source) != source.digest
+        return not has_same_source(release_of(file, spec, source), source.digest)
     except SourceError:
         # Only the next release needs the folder, and it will say what is wrong.
         return True
@@ -157,9 +157,11 @@ def _files_to_send(file: Path, spec: Spec, source: Source) -> SourceFiles:
     return files
 
 
-def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
-    if release_of(file, spec, source) != source.digest:
+def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> str:
+    """Return the name that the first build of the source's current contents has. Raises RunError."""
+    if not has_same_source(release := release_of(file, spec, source), source.digest):
         raise RunError(f"{source.path} has changed since the plan was shown; nothing was done: please try again")
+    return release
 
 
 def build_missing_artifacts(cluster: Cluster) -> None:
@@ -169,7 +171,8 @@ def build_missing_artifacts(cluster: Cluster) -> None:
         missing_digests = releases.missing_digests(source.digest)
         recipe = recipe_of(file, spec, source) if missing_digests else None
         if recipe and not set(missing_digests).isdisjoint(recipe.built_digests(source.digest)):
-            _require_unchanged_source(file, spec, source)
+            if _require_unchanged_source(file, spec, source) != source.digest:
+                recipe = replace(recipe, environment={**recipe.environment, REBUILD_VARIABLE: "1"})
             if recipe.obstacle:
                 message = f"layers.{source.name}.source: {recipe.obstacle}"
                 if not releases.history(source.name):

@@ -4,7 +4,7 @@ A *member* is one component on one host, and a *reading* is the result of its he
 `holdfast apply`.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -246,6 +246,8 @@ class Diagnostics:
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
     - ``migration_stall(context, database)``: a probe that estimates how long a migration of that database would stop
       all writes. Its collector must be `probes.command`. None if the engine's schema changes do not stop all writes.
+    - ``explain_failure(context, lines)``: the likely cause of a failed start and its remedy, given the last output.
+    - ``failure_evidence(context)``: a command that prints further lines for ``explain_failure``; () for none.
     """
 
     symptoms: tuple[Symptom, ...] = ()
@@ -254,6 +256,8 @@ class Diagnostics:
     log_files: Callable[[Context], tuple[str, ...]] = lambda context: ()
     activity: Callable[[Context, float], ActivityProbe] | None = None
     migration_stall: Callable[[Context, str], Probe] | None = None
+    explain_failure: Callable[[Context, Sequence[str]], str] = lambda _context, _lines: ""
+    failure_evidence: Callable[[Context], tuple[str, ...]] = lambda _context: ()
 
 
 @dataclass(frozen=True, slots=True)

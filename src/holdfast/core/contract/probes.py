@@ -27,6 +27,8 @@ PROBES_FILE = "/etc/holdfast/health.json"
 Answer = Mapping[str, Any]
 # The fact of a reading that has the time of the host's next scheduled patch run, as systemd prints it.
 NEXT_PATCH_FACT = "next patch run"
+# The day, as YYYY-MM-DD, on which the base of an application's image was built.
+IMAGE_BASE_FACT = "image base"
 
 
 class State(StrEnum):

@@ -23,7 +23,7 @@ from typing import IO
 from holdfast.config.sources.recipe import BUILD_TABLE
 from holdfast.core.service import image_build
 from holdfast.core.service import packages as apt
-from holdfast.core.service.archives import chown_tree, receive_stdin
+from holdfast.core.service.archives import chown_tree, receive_stdin, touch_tree
 from holdfast.core.service.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
 from holdfast.core.service.processes import run, run_checked
 from holdfast.core.service.protocol import Data, emit_event
@@ -229,6 +229,10 @@ def build_release(root: Path, dependencies_dir: Path | None, request: BuildReque
         for name in links:
             files.link(release_dir / name, f"{request['dependencies_dir']}/{name}")
         if request["on_server"]:
+            for name, text in request["inputs"].items():
+                files.replace(release_dir / name, text.encode(), 0o644)
+            # With the archive's year 1970, browsers would keep an image's pages for years, and zip refuses the files.
+            touch_tree(release_dir, int(time.time()))
             sandbox, bin_dirs = image_build.sandbox(request, BUILD_HOME), []
         else:
             sandbox = user_sandbox(request["user_id"])

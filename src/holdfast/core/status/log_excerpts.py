@@ -70,16 +70,26 @@ def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal:
 
 def _severity(line: JournalLine) -> int:
     """Return the severity of a line. A line that explains no failure is `_IRRELEVANT`."""
-    if (
-        (line.program == _SYSTEMD and _SYSTEMD_ROUTINE.search(line.text))
-        or _ENGINE_ROUTINE.search(line.text)
-        or STACK_FRAME.search(line.text)
-        or _CONMON_WARNING.search(line.text)
-    ):
+    if is_noise(line) or _ENGINE_ROUTINE.search(line.text):
         return _IRRELEVANT
     if FATAL_WORDS.search(line.text):
         return _FATAL
     return _ERROR if ERROR_WORDS.search(line.text) else _IRRELEVANT
+
+
+def is_noise(line: JournalLine) -> bool:
+    """Return whether a line is a frame of a stack trace, or a message that systemd logs at every start and exit."""
+    is_routine = line.program == _SYSTEMD and _SYSTEMD_ROUTINE.search(line.text)
+    return bool(is_routine or STACK_FRAME.search(line.text) or _CONMON_WARNING.search(line.text))
+
+
+def without_json(line: str) -> str:
+    """Return the message of a log line in JSON, and any other line unchanged."""
+    fields = parse_json_object(line) if line.startswith("{") else {}
+    causes = (fields.get("error"), fields.get("err"), fields.get("exception"))
+    texts = (fields.get("msg"), fields.get("message"), fields.get("event"), *causes)
+    messages = (text.get("message") if isinstance(text, dict) else text for text in texts)
+    return ": ".join(dict.fromkeys(" ".join(text.split()) for text in messages if isinstance(text, str))) or line
 
 
 def was_stopped(lines: Sequence[JournalLine]) -> bool:

@@ -2,8 +2,9 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, date, datetime
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
@@ -15,7 +16,7 @@ from holdfast.common.text import clean, counted, format_list, plural, unique
 from holdfast.core.contract.hooks.modes import MODE_FACT_PREFIX, Mode
 from holdfast.core.contract.hooks.traffic import Traffic, Trouble
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import APPLY_REMEDY, Reading, State
+from holdfast.core.contract.probes import APPLY_REMEDY, IMAGE_BASE_FACT, Reading, State
 from holdfast.core.status.status import HEALTHY, Status
 
 NOT_AVAILABLE = "not available here"
@@ -33,6 +34,7 @@ _DIAGNOSE_HINT = "to find the cause: holdfast diagnose"
 _HOST_PREFIX = "host "
 _WATCH_COMMAND = "holdfast status --watch"
 _MAX_DETAILED_TROUBLES = 2
+_OLD_BASE_DAYS = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,9 +223,19 @@ def _warning_lines(status: Status) -> Iterable[Line]:
 
 def _upkeep_lines(status: Status) -> Iterable[Line]:
     next_run = (f"next patch run: {clean(status.next_patch_run)}",) if status.next_patch_run else ()
-    if notes := (*next_run, *status.reminders):
+    if notes := (*next_run, *_image_notes(status), *status.reminders):
         yield BLANK
         yield from (make_line((note, "dim"), indent=2, hang=2) for note in notes)
+
+
+def _image_notes(status: Status) -> Iterator[str]:
+    """Yield the age of each image's base. Patching the hosts does not update it."""
+    days = ((member.component, reading.facts.get(IMAGE_BASE_FACT, "")) for member, reading in status.members)
+    for name, base_days in group_by_key((name, day) for name, day in days if day).items():
+        with suppress(ValueError):
+            age_days = (datetime.now(UTC).date() - date.fromisoformat(min(base_days))).days
+            advice = "; holdfast release --rebuild fetches a newer one" if age_days > _OLD_BASE_DAYS else ""
+            yield f"the base of {name}'s image is {counted(max(age_days, 0), 'day')} old{advice}"
 
 
 def _problem_lines(all_problems: tuple[Problem, ...]) -> Iterable[Line]:

@@ -16,6 +16,7 @@ from holdfast.engines.app.refusals import refusals
 from holdfast.engines.app.source_check import source_weaknesses
 from holdfast.engines.app.spec import AppOptions, app_data_dir, local_volume_folders, settings_files, source_location
 from holdfast.engines.app.stale_files import delete_stale_files
+from holdfast.engines.app.start_failures import explain_failure, list_sockets_command
 from holdfast.engines.app.weaknesses import outage, weaknesses
 from holdfast.engines.app.workers import switch_over
 
@@ -56,5 +57,10 @@ component = Component(
         purge_cache=purge_cache_command,
     ),
     drills=Drills(faults=faults),
-    diagnostics=Diagnostics(inspections=inspections, log_files=log_files),
+    diagnostics=Diagnostics(
+        inspections=inspections,
+        log_files=log_files,
+        explain_failure=explain_failure,
+        failure_evidence=list_sockets_command,
+    ),
 )

@@ -5,17 +5,21 @@ the unpacked layers. Losing that cache costs only seconds.
 """
 
 import json
+import posixpath
+import re
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from holdfast.config.options.volumes import container_root_prefix, id_map_options, unpack_options
 from holdfast.config.shell_lines import is_compound, needs_shell
-from holdfast.config.sources.recipe import Recipe
+from holdfast.config.sources.project_folder import STATE_FOLDER
+from holdfast.config.sources.recipe import REBUILD_VARIABLE, Recipe
 from holdfast.config.spec import Layer
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.parts import File
 from holdfast.core.contract.programs import LIBRARY, launcher_file
 from holdfast.core.contract.templates import render
+from holdfast.engines.app.dockerfile import Dockerfile, adapt_dockerfile
 from holdfast.engines.app.environment import CA_FILE
 from holdfast.engines.app.network import podman_run_command
 from holdfast.engines.app.spec import (
@@ -39,6 +43,10 @@ PODMAN = "/usr/bin/podman --events-backend=none"
 IMAGE_CHECK_UNIT = "holdfast-image-check.service"
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _IMAGE_TAG = "holdfast/built"
+# What podman reads instead of the project's own files. No source contains this folder.
+_DOCKERFILE, _IGNORE_FILE = f"{STATE_FOLDER}/Dockerfile", f"{STATE_FOLDER}/ignore"
+# An image's name without a registry, whose name would have a dot or a port.
+_SHORT_NAME = re.compile(r"(?![^/]*[.:][^/]*/|localhost/)\w.*")
 # This annotation of a container names the file with its variables, for `service/oci_hook.py`.
 ENVIRONMENT_ANNOTATION = "holdfast.environment"
 _HOOKS_DIR = f"{LIBRARY}/oci-hooks"
@@ -57,22 +65,32 @@ _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
 def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
-    """Return the recipe that obtains an application's image. Raises ValueError if its Containerfile is missing."""
+    """Return the recipe that obtains an application's image. Raises ValueError for a missing or bad Dockerfile."""
     options = AppOptions.of(layer)
-    if options.has_dockerfile and not read_file(options.image):
-        raise ValueError(f"it has no {options.image}")
+    inputs: dict[str, str] = {}
+    preparations = _login_commands(options)
+    if options.has_dockerfile:
+        dockerfile, ignore_rules = _read_dockerfile(options, read_file), _read_ignore_rules(options, read_file)
+        inputs = {_DOCKERFILE: dockerfile.text, _IGNORE_FILE: f"{ignore_rules}\n{STATE_FOLDER}\n"}
+        preparations += (
+            *_short_name_commands(dockerfile.images),
+            *_context_commands(options, dockerfile, ignore_rules),
+        )
+    elif not options.source:
+        preparations += _short_name_commands((options.image,))
     # Image layers are saved uncompressed, so that a server which receives the release can recognise the data that it
     # already has.
     save_command = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
     final_commands = (
         _CHECK_STORAGE.format(marker="~/checked"),
-        " && ".join((*_login_commands(options), _obtain_image_command(options))),
+        " && ".join((*preparations, _obtain_image_command(options))),
         f"find . -mindepth 1 -delete && {save_command}",
         "podman image prune --force --external --filter=until=336h",
     )
     return Recipe(
         install_dir(layer),
         (*CONTAINER_PACKAGES, "nftables"),
+        inputs=inputs,
         finish=final_commands,
         environment=_BUILD_ENVIRONMENT,
         secrets=(*((REGISTRY_PASSWORD,) if options.registry else ()), *options.build_secrets),
@@ -81,12 +99,49 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
     )
 
 
-def _login_commands(options: AppOptions) -> Iterator[str]:
-    """Yield the command that logs in to the registry, if one is configured."""
+def _read_dockerfile(options: AppOptions, read_file: Callable[[str], str]) -> Dockerfile:
+    if not (text := read_file(options.image)):
+        raise ValueError(f"it has no {options.image}")
+    try:
+        return adapt_dockerfile(text, options.build_args)
+    except ValueError as error:
+        raise ValueError(f"{options.image}: {error}") from None
+
+
+def _read_ignore_rules(options: AppOptions, read_file: Callable[[str], str]) -> str:
+    """Return the text of the file that keeps paths out of a build. One that is named after the Dockerfile wins."""
+    prefixes = (options.image, posixpath.join(options.build_context, ""))
+    names = (f"{prefix}.{kind}ignore" for prefix in prefixes for kind in ("container", "docker"))
+    return next(filter(None, map(read_file, names)), "").removeprefix("\ufeff")
+
+
+def _login_commands(options: AppOptions) -> tuple[str, ...]:
+    """Return the command that logs in to the registry, if one is configured."""
     user, _, registry = options.registry.rpartition("@")
-    if user:
-        login = f"podman login --username={shlex.quote(user)} --password-stdin {registry}"
-        yield f'printf %s "${REGISTRY_PASSWORD}" | {login}'
+    login = f"podman login --username={shlex.quote(user)} --password-stdin {registry}"
+    return (f'printf %s "${REGISTRY_PASSWORD}" | {login}',) if user else ()
+
+
+def _short_name_commands(images: Iterable[str]) -> tuple[str, ...]:
+    """Return the command that fetches images from where Docker would, if the server's settings name no registry.
+
+    Podman then knows the short names from its store. A failure is left to the build, which may not need the image.
+    """
+    names, pull = shlex.join(filter(_SHORT_NAME.fullmatch, images)), f"{_UNPACKING_PODMAN} pull --quiet"
+    is_unknown = f'! podman image exists "$name" && {pull} "$name" 2>&1 | grep -q "did not resolve to an alias"'
+    return (f'for name in {names}; do {is_unknown} && {pull} "docker://$name" || true; done',) if names else ()
+
+
+def _context_commands(options: AppOptions, dockerfile: Dockerfile, ignore_rules: str) -> Iterator[str]:
+    """Yield the commands that make podman see the build's context as Docker does."""
+    context = f"./{options.build_context}"
+    if paths := [f"{context}/{path}" for path in dockerfile.mounted_paths]:
+        # The time of a mounted file is part of the key of podman's cache.
+        yield f"touch --no-create --no-dereference --date=2000-01-01 {shlex.join(paths)}"
+    if re.search(r"(?m)^\s*!.*[*?].*/", ignore_rules):
+        # Podman enters an ignored folder only for an exception that spells out its path, so each folder gets one.
+        folders = f"find {shlex.quote(context)} -mindepth 1 -type d ! -path '*[][+()]*'"
+        yield f"{folders} -printf '!%P/{STATE_FOLDER}\\n' >> {_IGNORE_FILE}"
 
 
 def _obtain_image_command(options: AppOptions) -> str:
@@ -101,20 +156,21 @@ def _obtain_image_command(options: AppOptions) -> str:
     if options.image.endswith(ARCHIVE_SUFFIXES):
         load_command = f"{_UNPACKING_PODMAN} load --quiet --input={image}"
         return f'podman tag "$({load_command} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
-    # With --pull=newer, the build falls back to the cached base image if the registry is unreachable. In podman's own
-    # format, SHELL would be ignored.
-    build_command = f"{_UNPACKING_PODMAN} build --network=host --pull=newer --format=docker --tag={_IMAGE_TAG}"
-    return f"{build_command} {shlex.join(_build_arguments(options))}"
+    # With --pull=newer, the build falls back to the cached base image if the registry is unreachable.
+    freshness = f"--pull=newer ${{{REBUILD_VARIABLE}:+--pull=always --no-cache}}"
+    return f"{_UNPACKING_PODMAN} build --network=host {freshness} {shlex.join(_build_arguments(options))}"
 
 
 def _build_arguments(options: AppOptions) -> Iterator[str]:
+    # In podman's own format, SHELL would be ignored.
+    yield from ("--format=docker", f"--tag={_IMAGE_TAG}", f"--file={_DOCKERFILE}", f"--ignorefile={_IGNORE_FILE}")
     if options.build_target:
-        yield f"--target={options.build_target}"
+        yield f"--target={options.build_target.lower()}"
     yield from (f"--build-arg={name}={text}" for name, text in options.build_args.items())
     for name in options.build_secrets:
         # Dockerfiles often spell a secret's ID in lowercase.
         yield from (f"--secret=id={secret_id},env={name}" for secret_id in dict.fromkeys((name, name.lower())))
-    yield from (f"--file={options.image}", f"./{options.build_context}")
+    yield f"./{options.build_context}"
 
 
 def podman_files() -> Iterator[File]:

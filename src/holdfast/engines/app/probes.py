@@ -19,6 +19,7 @@ from holdfast.core.contract.services import ANY_ANSWER_PATH, TCP_HEALTH
 from holdfast.engines.app.readings import (
     read_connection,
     read_health,
+    read_image_age,
     read_instance,
     read_interruptions,
     read_page,
@@ -27,7 +28,15 @@ from holdfast.engines.app.readings import (
     read_worker_states,
 )
 from holdfast.engines.app.shared_folders import sqlite_report
-from holdfast.engines.app.spec import DEFAULT_HEALTH_PATH, AppOptions, app_unit, health_check_host, port_of, web_unit
+from holdfast.engines.app.spec import (
+    DEFAULT_HEALTH_PATH,
+    AppOptions,
+    app_unit,
+    current_release,
+    health_check_host,
+    port_of,
+    web_unit,
+)
 from holdfast.engines.app.workers import guard_command, guard_unit_name, workers_by_unit
 
 # The probe of a single instance also queries etcd, which may take two seconds while one of etcd's hosts is down.
@@ -50,6 +59,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
         web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     collect_notes = Call("holdfast.host.interruptions:collect", {"application": context.layer.name})
     reports = (*_sqlite_probes(context), Probe("interruptions", collect_notes, read_interruptions))
+    if options.image:
+        collect_dates = Call(f"{__package__}.service.image_age:collect", {"image": current_release(context.layer)})
+        reports += (Probe("image", collect_dates, read_image_age),)
     if options.single:
         return (_instance_probe(context, web_probes[-1]), *reports)
     return (*web_probes, *_worker_probes(context.layer), *reports)

@@ -1,6 +1,7 @@
 """Interpret the answers of the application's probes."""
 
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -8,7 +9,15 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from holdfast.config.options.volumes import SHARED_SQLITE_REMEDY
-from holdfast.core.contract.probes import Answer, Output, Reading, State, merge_readings
+from holdfast.core.contract.probes import (
+    IMAGE_BASE_FACT,
+    Answer,
+    Output,
+    Reading,
+    State,
+    merge_readings,
+    parse_json_object,
+)
 from holdfast.core.contract.warnings import Code, CodedWarning, by_code
 
 # An application with the option ``single`` runs on one host at a time, as *the instance*. That host has this role.
@@ -22,7 +31,7 @@ _RESTARTS_MAX = 2
 # Statuses with which applications reject an unknown Host. 404 may also mean an unknown path.
 _WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
 _DOMAIN_HINT = "if the application does not accept that name, set the option `domains`"
-_PATH_HINT = "if the application's health check has another path, set the option `health`"
+_PATH_HINT = "if the application's health check has another path, set the option `health`, or write `health: tcp`"
 # The end of the warning about an interrupted job, by the job's result. A job is "cut off" if its host has failed.
 _INTERRUPTION_SUFFIXES = {
     "cut off": "; it runs again when it is due",
@@ -47,12 +56,29 @@ def read_health(answer: Answer, host_header: str, path: str, any_status: bool = 
         return Reading(State.DOWN, reason=_REDIRECT_LOOP, facts=facts)
     if status.startswith(("2", "3")):
         return Reading(State.OK, facts=facts)
-    first_line = next(iter(answer["body"].strip().splitlines()), "")[:_QUOTED_CHARS_MAX]
+    first_line = _summarize_body(answer["body"].strip())[:_QUOTED_CHARS_MAX]
     advice = f"{_PATH_HINT}; {_DOMAIN_HINT}" if status == "404" else _DOMAIN_HINT
     hint = f" (requested with Host: {host_header}; {advice})" if status in _WRONG_HOST_STATUSES else ""
     return Reading(
         State.DOWN, reason=f"its health path {path} answers {status}: {first_line or 'no text'}{hint}", facts=facts
     )
+
+
+def _summarize_body(body: str) -> str:
+    """Return the title of an error page, the message of an error in JSON, or else the first line."""
+    if body.startswith("{") and (fields := parse_json_object(body)):
+        texts = (fields.get(key) for key in ("message", "detail", "error", "title", "status"))
+        return next((" ".join(text.split()) for text in texts if isinstance(text, str)), "a JSON document")
+    if title := re.search(r"(?i)<title>([^<]+)", body):
+        return " ".join(title[1].split())
+    return next(iter(body.splitlines()), "")
+
+
+def read_image_age(answer: Answer) -> Reading:
+    """Read the date of the first step of an image, which brings its operating system."""
+    # Reproducible builds put a date such as 1970-01-01 or 1980-01-01 in place of the real one.
+    days = [text[:10] for text in answer["created"] if re.match(r"20[1-9]\d-\d\d-\d\d", text)]
+    return Reading(State.OK, facts={IMAGE_BASE_FACT: days[0]} if days else {})
 
 
 def read_connection(answer: Answer) -> Reading:

@@ -12,6 +12,7 @@ from holdfast.config.fields import quote_input
 from holdfast.config.shell_lines import is_compound
 from holdfast.config.sources.recipe import Recipe
 from holdfast.config.spec import Layer
+from holdfast.engines.app.composer import extension_packages
 from holdfast.engines.app.containers import container_recipe
 from holdfast.engines.app.environment import REFERENCE
 from holdfast.engines.app.php import EXTENSIONS
@@ -45,11 +46,13 @@ def recipe(layer: Layer, debian: Debian, read_file: FileReader) -> Recipe | None
         return container_recipe(layer, read_file)
     languages = _find_language_recipes(options, debian, read_file) if options.install else []
     commands = options.build
+    has_composer = any("composer" in language.packages for language in languages)
+    required_extensions = extension_packages(read_file) if options.php or has_composer else ()
     if not languages and not commands:
-        return None
+        return Recipe(install_dir(layer), runtime_packages=required_extensions) if required_extensions else None
     language_packages = [name for language in languages for name in language.packages]
     # The build gets the servers' PHP extensions, because Composer refuses dependencies that need a missing one.
-    php_extensions = EXTENSIONS if options.php else ()
+    php_extensions = (*(EXTENSIONS if options.php else ()), *required_extensions)
     return Recipe(
         home=install_dir(layer),
         packages=tuple(sorted({*options.packages, *options.build_packages, *language_packages, *php_extensions})),
@@ -60,7 +63,10 @@ def recipe(layer: Layer, debian: Debian, read_file: FileReader) -> Recipe | None
         environment={name: text for name, text in options.environment.items() if not REFERENCE.search(text)},
         secrets=options.build_secrets,
         what=", ".join((*(language.what for language in languages), *commands)),
-        runtime_packages=tuple(name for language in languages for name in language.runtime_packages),
+        runtime_packages=(
+            *(name for language in languages for name in language.runtime_packages),
+            *required_extensions,
+        ),
         obstacle="".join(language.obstacle for language in languages),
     )
 

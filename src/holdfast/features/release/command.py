@@ -25,12 +25,15 @@ def release(
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
+    rebuild: Annotated[
+        bool, typer.Option("--rebuild", help="Fetch the image or its base again, and build without cached layers.")
+    ] = False,
 ) -> None:
     """Deploy the application's source directory. Each host must be healthy before the next one is changed.
 
     If the new release fails or does not become healthy, the previous release is restored automatically.
     """
-    release_source(file, app, yes, timeout_s)
+    release_source(file, app, yes, timeout_s, rebuild)
 
 
 def release_list(app: AppOption = "", file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:

@@ -10,7 +10,8 @@ from pathlib import Path
 from holdfast.cli.terminal import confirm, on_interrupt, print_error, say, show
 from holdfast.common.errors import KnownError, UsageError
 from holdfast.common.text import unique
-from holdfast.config.load import load, release_of
+from holdfast.config.load import load, recipe_of, release_of
+from holdfast.config.sources.recipe import has_same_source, rebuilt_release_name
 from holdfast.config.spec import Source, Spec
 from holdfast.core.apply.drain import undrain_members
 from holdfast.core.apply.steps import build_missing_artifacts, release_argument, require_all_hosts, store_release
@@ -31,11 +32,11 @@ from holdfast.state.releases import RELEASES_KEPT, Releases
 ReleaseHistory = tuple[str, ...]
 
 
-def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
+def release_source(file: Path, name: str, yes: bool, timeout_s: float, rebuild: bool = False) -> None:
     """Release the current contents of an application's source directory, after confirmation."""
     spec = load(file)
     source = select_source(file, spec, name)
-    new_source = replace(source, digest=release_of(file, spec, source))
+    new_source = replace(source, digest=_name_release(file, spec, source, rebuild))
     old_history, app_argument = Releases.beside(file).history(source.name), release_argument(spec, source.name)
     other_releases = (digest for digest in old_history if digest != new_source.digest)
     history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
@@ -43,6 +44,18 @@ def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
     hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
     record = record_of_source(file, new_source)
     _roll_out(cluster, record, old_history, history, lambda: store_release(file, spec, new_source), hint, yes)
+
+
+def _name_release(file: Path, spec: Spec, source: Source, rebuild: bool) -> str:
+    """Return the name of the latest build of a source's current contents, or of a new one. Raises UsageError."""
+    release = release_of(file, spec, source)
+    if not rebuild:
+        history = Releases.beside(file).history(source.name)
+        return next((build for build in reversed(history) if has_same_source(build, release)), release)
+    recipe = recipe_of(file, spec, source)
+    if not (recipe and recipe.on_server):
+        raise UsageError(f"{source.name} has no image to rebuild; holdfast host patch updates Debian's packages")
+    return rebuilt_release_name(release, str(time.time_ns()))
 
 
 def roll_back_release(

@@ -14,6 +14,7 @@ from holdfast.cli.terminal import confirm, on_interrupt, say, show
 from holdfast.common.errors import UsageError
 from holdfast.config.fields import DOMAIN
 from holdfast.config.load import load, private_files, recipe_of, release_of
+from holdfast.config.sources.recipe import has_same_source
 from holdfast.config.spec import ApplicationOptions, Layer, Spec
 from holdfast.core.agent import run_data_command
 from holdfast.core.apply.steps import perform, release_argument, require_all_hosts
@@ -91,7 +92,7 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
         problem = f"these changes conflict with {source.path}, so nothing was promoted"
         raise RunError("\n  ".join((f"{problem}; list the paths to promote, or create a new copy:", *conflicts)))
     promotion.require_free_space(folder, accepted_changes)
-    if release_of(file, spec, source) != source.digest:
+    if not has_same_source(release_of(file, spec, source), source.digest):
         say(f"{source.path} already differs from the live release: those differences will be released too")
     if accepted_changes:
         confirm(f"Write these changes into {source.path}?", yes)

@@ -31,12 +31,17 @@ class ImageConfig(NamedTuple):
 def read_image_config(image: Path) -> ImageConfig:
     """Read the configuration of an OCI directory. Raises HostError if that is not a readable image."""
     try:
-        index = json.loads((image / "index.json").read_bytes())
-        manifest = _read_blob(image, index["manifests"][0]["digest"])
-        config = _read_blob(image, manifest["config"]["digest"]).get("config") or {}
+        config = read_image_document(image).get("config") or {}
         return ImageConfig(tuple(map(str, config.get("Volumes") or ())), str(config.get("User") or ""))
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         raise HostError(f"cannot tell which volumes the image {image} has: {error}") from error
+
+
+def read_image_document(image: Path) -> Any:
+    """Return the JSON of an OCI directory's configuration. Raises OSError, ValueError, LookupError, TypeError."""
+    index = json.loads((image / "index.json").read_bytes())
+    manifest = _read_blob(image, index["manifests"][0]["digest"])
+    return _read_blob(image, manifest["config"]["digest"])
 
 
 def _read_blob(image: Path, digest: str) -> Any:

@@ -1,0 +1,1 @@
+<project><properties><java.version>21</java.version></properties></project>
