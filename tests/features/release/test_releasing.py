@@ -1,11 +1,13 @@
 """Releases change when they are put live, and not when somebody only looks, says no, or cannot begin."""
 
+import re
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
 
 from holdfast.common.errors import Exit
+from holdfast.config.sources.recipe import REBUILD_VARIABLE
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Effect
@@ -199,3 +201,24 @@ def test_an_apply_finishes_a_rollback(desk: Desk) -> None:
     assert releases.history_before_rollback("app") != releases.history("app")
     assert desk.holdfast("apply", "-y")[0] == Exit.OK
     assert releases.history_before_rollback("app") == releases.history("app")
+
+
+def test_a_rebuild_is_a_new_release_of_the_same_source(desk: Desk, tmp_path: Path) -> None:
+    async def build(cluster: Cluster, _layer, recipe, release, source) -> None:
+        are_fresh.append(REBUILD_VARIABLE in recipe.environment)
+        Releases.beside(cluster.file).store(release, lambda: source)
+
+    are_fresh: list[bool] = []
+    assert "has no image to rebuild" in desk.holdfast("release", "--rebuild", "-y")[2]
+    (tmp_path / "examples/shop/Dockerfile").write_text("FROM python\n")
+    file = tmp_path / "cluster.yaml"
+    file.write_text(re.sub(r"packages: \[[^]]*\]", "image: Dockerfile", file.read_text()))
+    desk.monkeypatch.setattr(Cluster, "build", build)
+    for options in ((), ("--rebuild",)):
+        ended, _, said = desk.holdfast("release", "-y", *options)
+        assert ended == Exit.OK, said
+    _, first, second = desk.line()
+    assert {machine.live[-12:] for machine in desk.machines.values()} == {second[:12]} != {first[:12]}
+    assert "nothing to change" in desk.holdfast("release", "-y")[2]
+    assert "changed after" not in desk.holdfast("apply", "-y")[2]
+    assert are_fresh == [False, True]
