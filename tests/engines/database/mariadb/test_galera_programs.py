@@ -253,6 +253,23 @@ def test_a_writer_takes_sessions_again_when_its_switchover_fails(own: facts.Gale
     assert not own.drain_file.exists()
 
 
+@pytest.mark.parametrize(("busy_for_s", "waited_s"), [(0, 2.5), (7, 7), (99, 20)])
+def test_a_switchover_waits_for_a_long_transaction_but_not_for_ever(
+    monkeypatch: pytest.MonkeyPatch, busy_for_s: int, waited_s: float
+) -> None:
+    session, times_s = Scripted({}), []
+
+    def polls(timeout_s: float, _interval_s: float):
+        for now_s in (step / 2 for step in range(int(2 * timeout_s) + 1)):
+            # Beside the persistent session, each poll finds another short request.
+            session.script["PROCESSLIST"] = [f"5 {int(now_s < busy_for_s)}", f"{100 + len(times_s)} 1"]
+            times_s.append(now_s)
+            yield now_s
+
+    monkeypatch.setattr(switchover, "polls", polls)
+    assert (switchover.wait_for_quiet_moment(session), times_s[-1]) == ({"5"}, waited_s)
+
+
 def test_a_switchover_needs_a_writer_before_and_after(
     own: facts.GaleraFacts, cluster: dict[str, MemberState]
 ) -> None:

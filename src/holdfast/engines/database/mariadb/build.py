@@ -308,4 +308,5 @@ def switchover(context: Context, to_host: str) -> Task:
         reason="every member has all changes, so routers need only redirect clients to the new writer",
         interruption="sessions get up to 2.5 s to finish their current work, and must then reconnect",
         pending=until_role_left(context.member, "writer"),
+        timeout_s=90.0,
     )

@@ -26,6 +26,8 @@ ROUTER_NOTICE_S = 0.5
 # The time limit for draining. New sessions wait at the routers for at most 5 s. Both the draining and the next
 # writer's takeover must fit into those 5 s.
 DRAIN_S = 2.5
+# Draining makes new sessions wait, so it begins only when no transaction is this old, or the wait is over.
+LONG_TRANSACTION_S, TRANSACTION_WAIT_S = 1.0, 20.0
 # Polling faster would gain nothing, because the server refreshes INNODB_TRX only every 0.1 s.
 POLL_S = 0.12
 
@@ -39,7 +41,7 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
         return "this member is not the writer: no switchover is needed"
     new_writer = choose_successor(fetch_states(facts, facts.other_members), target)
     try:
-        persistent_ids = find_persistent_sessions(session)
+        persistent_ids = wait_for_quiet_moment(session)
         # Until the marker expires, this member's health check tells the routers to send it no new sessions.
         records.write(facts.drain_file, DrainMarker(time.monotonic() + ROUTER_NOTICE_S + 2 * DRAIN_S))
         time.sleep(ROUTER_NOTICE_S)
@@ -73,18 +75,24 @@ def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
     return target or max(synced_replicas, key=lambda name: (not others[name].damage, others[name].position))
 
 
-def find_persistent_sessions(session: Session) -> set[str]:
-    """Return the ids of the persistent sessions, which are those that stay open for `DRAIN_S`.
+def wait_for_quiet_moment(session: Session) -> set[str]:
+    """Wait until no session is in a long transaction, for at most `TRANSACTION_WAIT_S`. Nobody is held up.
 
-    The server does not report the age of a session, so this function polls the list of sessions.
+    Returns the ids of the persistent sessions, which are those that have been open for `DRAIN_S`. The server does not
+    report the age of a session, so this function polls the list of sessions.
     """
-    session_ids = set(list_client_sessions(session))
-    for elapsed_s in polls(DRAIN_S, POLL_S):
-        if elapsed_s:
-            session_ids &= list_client_sessions(session).keys()
-        if not session_ids:
+    opened_at_s: dict[str, float] = {}
+    busy_since_s: dict[str, float] = {}
+    for now_s in polls(TRANSACTION_WAIT_S, POLL_S):
+        is_busy_by_id = list_client_sessions(session)
+        opened_at_s = {session_id: opened_at_s.get(session_id, now_s) for session_id in is_busy_by_id}
+        busy_ids = (session_id for session_id, is_busy in is_busy_by_id.items() if is_busy)
+        busy_since_s = {session_id: busy_since_s.get(session_id, now_s) for session_id in busy_ids}
+        # A session that was there at the first poll may be of any age.
+        knows_ages = now_s >= DRAIN_S or all(opened_at_s.values())
+        if knows_ages and now_s - min(busy_since_s.values(), default=now_s) < LONG_TRANSACTION_S:
             break
-    return session_ids
+    return {session_id for session_id, opened_s in opened_at_s.items() if now_s - opened_s >= DRAIN_S}
 
 
 def drain(session: Session, persistent_ids: set[str]) -> int:
