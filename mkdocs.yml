@@ -74,6 +74,7 @@ nav:
           - Certificates: how-to/certificates.md
           - Mail: how-to/mail.md
           - PostgreSQL: how-to/postgresql.md
+          - Pooling: how-to/pooling.md
           - MariaDB: how-to/mariadb.md
           - Caches: how-to/caches.md
           - PostgreSQL extensions: how-to/extensions.md
@@ -150,6 +151,7 @@ nav:
           - pgbackrest: engines/backup/pgbackrest/README.md
           - pki: engines/system/pki/README.md
           - postgres: engines/database/postgres/README.md
+          - pgbouncer: engines/database/pgbouncer/README.md
           - prometheus: engines/metrics/prometheus/README.md
           - restic: engines/backup/restic/README.md
           - rsync: engines/files/rsync/README.md

@@ -23,6 +23,7 @@ COMPONENTS = {
     "nginx": "holdfast.engines.edge.nginx",
     "patcher": "holdfast.features.patch.engine",
     "pgbackrest": "holdfast.engines.backup.pgbackrest",
+    "pgbouncer": "holdfast.engines.database.pgbouncer",
     "pki": "holdfast.engines.system.pki",
     "postgres": "holdfast.engines.database.postgres",
     "prometheus": "holdfast.engines.metrics.prometheus",

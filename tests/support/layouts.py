@@ -98,6 +98,8 @@ def home(component: str) -> Design:
     elif component == "wireguard":
         hosts = {"a": "203.0.113.2", "b": "203.0.113.77", "c": "198.51.100.9"}
         data = {"name": data["name"], "wireguard": True, "hosts": hosts, "layers": data["layers"] | {"edge": {}}}
+    elif component == "pgbouncer":
+        data["layers"]["app"]["database_pooling"] = True
     elif component == "exim":
         data["mail"] = {"server": "smtp.example.org", "sender": "web@example.org", "user": "web", "password": "key"}
     elif kind == "files":

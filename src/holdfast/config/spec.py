@@ -70,6 +70,11 @@ class Options(Section, MemoryOptions):
         return False
 
     @property
+    def can_be_pooled(self) -> bool:
+        """Whether a database works with the option ``database_pooling`` of applications."""
+        return False
+
+    @property
     def has_wal(self) -> bool:
         """Whether the engine offers a write-ahead log to backups."""
         return False
@@ -111,6 +116,10 @@ class ApplicationOptions(DataFolderOptions, Options):
 
     def lacks_tls(self, _service: "Layer") -> bool:
         """Return whether the application connects to a database or a cache without TLS."""
+        return False
+
+    def is_pooled(self, _database: "Layer") -> bool:
+        """Return whether the application's web process connects to a database through a pooler."""
         return False
 
     @property

@@ -13,6 +13,8 @@ from holdfast.config.spec import Layer, Spec
 FIRST_APP_PORT = 8100
 # The size of each range in which a layer has a port, or a pair of ports.
 APP_SLOTS, APP_TLS_SLOTS, APP_ROUTE_SLOTS, STAGING_SLOTS = 900, 2200, 4000, 500
+# With the size of another range, so that the shifts of applied layers fit this one too.
+POOLER_SLOTS = STAGING_SLOTS
 CACHE_SLOTS, CACHE_ROUTE_SLOTS = 5000, 6000
 _RANGES = {
     "app": (APP_SLOTS, APP_TLS_SLOTS, APP_ROUTE_SLOTS, STAGING_SLOTS),

@@ -8,7 +8,7 @@ from holdfast.config.spec import ApplicationOptions
 from holdfast.core.apply.gate import observe_members, unhealthy_members
 from holdfast.core.context import RunContext
 from holdfast.core.contract.context import Drain
-from holdfast.core.contract.kinds import SharedFolderTerms
+from holdfast.core.contract.kinds import PooledSqlTerms, SharedFolderTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import State
 from holdfast.core.design.design import Design
@@ -75,16 +75,17 @@ async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member for the duration of a block; after a failure, only an unhealthy one stays drained."""
     async with undrained_after_failure(ctx, member), AsyncExitStack() as stack:
         await drain_member(ctx, member)
-        for client in find_folder_clients(ctx.design, member):
+        for client in find_dependent_clients(ctx.design, member):
             await stack.enter_async_context(_drained_if_redundant(ctx, client))
         yield
     await undrain_member(ctx, member)
 
 
-def find_folder_clients(design: Design, member: Member) -> tuple[Member, ...]:
-    """Return the members that lose a shared folder while ``member``, which mounts the folder, restarts."""
-    mounts = (binding for binding in design.bindings if isinstance(binding.offer.terms, SharedFolderTerms))
-    return tuple(dict.fromkeys(binding.client for binding in mounts if binding.server == member))
+def find_dependent_clients(design: Design, member: Member) -> tuple[Member, ...]:
+    """Return the members that lose their shared folder or their pooler while ``member`` restarts."""
+    kinds = (SharedFolderTerms, PooledSqlTerms)
+    bindings = (binding for binding in design.bindings if isinstance(binding.offer.terms, kinds))
+    return tuple(dict.fromkeys(binding.client for binding in bindings if binding.server == member))
 
 
 @asynccontextmanager

@@ -79,6 +79,7 @@ class Leading:
     - ``standby_roles``: the roles of the members that the leader relies on. After interrupting one member, an apply
       waits until the number of members in these roles has recovered, and only then interrupts the next.
     - ``switchover``: the task that moves the leadership from a member to the given host, or to any host for "".
+    - ``describe_cost``: given the context of an application, what a switchover costs it if it has no retry code.
     - ``in_place_reason``: given the diffs of the leader's files, the reason to restart the leader without a
       switchover; "" if there is none.
     - ``violations``: unsafe states of the group as a whole, such as two leaders.
@@ -95,6 +96,7 @@ class Leading:
     roles: tuple[str, ...] = ()
     standby_roles: tuple[str, ...] = ()
     switchover: Callable[[Context, str], Task] | None = None
+    describe_cost: Callable[[Context], str] | None = None
     in_place_reason: Callable[[str], str] = lambda _diffs: ""
     violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] = lambda _readings: ()
     irreplaceable_reason: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""

@@ -97,6 +97,34 @@ class LocalSqlTerms(Terms):
         return (self.replica_port, *self.plain_ports)
 
 
+# At this address, the port of `LocalSqlTerms` also waits while a dead leader has yet to fail its health checks. That
+# costs one more connection for each session. Only hosts with a pooler listen there.
+PATIENT_ADDRESS = "127.0.0.2"
+
+
+@dataclass(frozen=True, slots=True)
+class PooledSqlTerms(Terms):
+    """A pooler for one application on the same host, with the database's own logins.
+
+    ``unit`` runs it. With the command line ``reconnect``, root makes it replace all its sessions.
+    """
+
+    kind: ClassVar[str] = "pooled-sql"
+    unit: str
+    reconnect: str
+
+
+class PoolerPauseTerms(Terms):
+    """The port on which a database pauses a pooler. It needs a client certificate with the purpose "sql".
+
+    Each message is a line with a JSON string. The pooler says "ready", and the database "pause". The pooler then
+    holds new queries, and answers "drained", or "busy" if a transaction does not end in time. After the database has
+    hung up, or after a few seconds, the pooler waits for a leader and resumes.
+    """
+
+    kind = "pooler-pause"
+
+
 @dataclass(frozen=True, slots=True)
 class LocalCacheTerms(Terms):
     """A route to a cache's primary, for clients on the same host. ``unit`` is as in `LocalSqlTerms`."""

@@ -14,6 +14,11 @@ from holdfast.core.contract.hooks.live_import import Following
 from holdfast.core.contract.kinds import Terms
 
 
+def database_account(application: str) -> str:
+    """Return the name of an application's own database, and of the user that owns it."""
+    return "app" if application == "app" else f"app_{application.replace('-', '_')}"
+
+
 @dataclass(frozen=True, slots=True)
 class HttpCheck:
     """An HTTPS check of a server's role. A server with the role responds with status 200 and ``expected_text``."""
@@ -130,6 +135,7 @@ class SqlTerms(Terms):
       account that can access only the database NAME, and reads the password from stdin. With ``drop NAME`` it removes
       that account; after a trial import it also removes the database.
     - ``migrations``: the program that runs migrations; None if the database cannot record which release ran them.
+    - ``client_program``: the path of the command-line client in ``migrations.client_package``, for poolers.
     - ``default_port``: the port that clients use if none is specified.
     - ``max_sessions``: the limit on concurrent sessions per server.
     - ``all_write``: whether every server takes writes. Several servers may then pass the ``leader`` check, and each
@@ -154,6 +160,7 @@ class SqlTerms(Terms):
     dump_command: tuple[str, ...] = ()
     import_account: tuple[str, ...] = ()
     migrations: Migrations | None = None
+    client_program: str = ""
     default_port: int = 0
     max_sessions: int = 100
     all_write: bool = False

@@ -14,6 +14,15 @@ CERTIFICATE_WARN_DAYS = 25
 # of one terabyte a day, it suffices for seven terabytes. A command whose progress can be watched gets `DATA_STALL` of
 # `host/activity.py` instead.
 DATA_TIMEOUT_S = 7 * 24 * 3600.0
+# The number of sessions that each database server keeps free for its own programs, backups and administrators.
+RESERVED_SESSIONS = 10
+# The lowest session limit that a host gets. A typical connection pool needs this many sessions.
+MIN_SESSIONS = 10
+
+
+def sessions_per_host(max_sessions: int, host_count: int) -> int:
+    """Return the session limit of each host, so that together they stay within a database server's limit."""
+    return max(MIN_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
 
 
 def connection_limit(max_connections: int) -> int:

@@ -60,6 +60,7 @@ class Code(Enum):
     TABLE_NOT_REPLICATED = "a table uses a storage engine that is neither replicated nor backed up"
     TABLE_UNLOGGED = "a table is unlogged, so every switchover and every restore empties it"
     TABLE_WITHOUT_KEY = "a table has no primary key, so changing many of its rows blocks all writes"
+    POOLED_SESSION_STATE = "an application relies on session state, which pooled connections do not keep"
     CACHE_NEARLY_FULL = "a cache without eviction is nearly full, and will soon refuse writes"
     CACHE_EVICTED_QUEUE = "a cache that holds a job queue has evicted keys"
 

@@ -26,6 +26,7 @@ from holdfast.core.contract.parts import (
     value_mark,
 )
 from holdfast.core.contract.services import ServiceTerms
+from holdfast.core.contract.sql import database_account
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.background import site_stop_s
 from holdfast.engines.app.before_release import before_release_package_parts, before_release_parts
@@ -87,7 +88,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     # caches themselves ("sql", "cache"), it needs only the credentials.
     needs = [
         Need("local-sql", options.database, scope="here", optional=True),
-        Need("sql", options.database, optional=True, connects=False, account=database_account(layer)),
+        Need("sql", options.database, optional=True, connects=False, account=database_account(layer.name)),
+        Need("pooled-sql", layer.name, scope="here", optional=True),
     ]
     for cache in spec.caches_of(layer):
         needs += (Need("local-cache", cache.name, scope="here"), Need("cache", cache.name, connects=False))
@@ -128,7 +130,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
     """Return the application's user with the services that the firewall allows it to connect to."""
     id_range = container_id_range(layer) if AppOptions.of(layer).image else None
-    allowed_services = ("local-sql", "local-cache", "cache-shard", "local-service", "mail")
+    allowed_services = ("local-sql", "pooled-sql", "local-cache", "cache-shard", "local-service", "mail")
     return UntrustedUser(
         application_user(layer), allowed_services, id_range, layer.name, blocked_mail_ports(spec, layer)
     )
@@ -154,11 +156,6 @@ def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFile
     return (Offer(terms, port_of(layer)),) if terms.folders or fallback_folders else ()
 
 
-def database_account(layer: Layer) -> str:
-    """Return the name of an application's own database, and of the user that owns it."""
-    return app_name(layer).replace("-", "_")
-
-
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
     layer, options = context.layer, AppOptions.of(context.layer)
@@ -171,6 +168,7 @@ def build(context: Context) -> tuple[Part, ...]:
         application_user(layer),
         *_directories(context.spec, layer),
         _environment_file_part(context),
+        *((_environment_file_part(context, is_web_server=True),) if options.database_pooling else ()),
         *((*podman_files(), *volume_parts(context.spec, layer)) if options.image else ()),
         container_program(context, PODMAN) if options.image else variables_program(),
         *stopping_parts(context),
@@ -197,9 +195,11 @@ def _directories(spec: Spec, layer: Layer) -> Iterator[Directory]:
             yield Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
 
 
-def _environment_file_part(context: Context) -> File:
-    text = render(__package__, "app.env.j2", variables=environment_variables(context)) + context.spec.rotation.comment
-    return File.private(environment_file(context.layer), text, "root", app_unit(context.layer), Effect.RESTART)
+def _environment_file_part(context: Context, *, is_web_server: bool = False) -> File:
+    variables = environment_variables(context, is_web_server=is_web_server)
+    text = render(__package__, "app.env.j2", variables=variables) + context.spec.rotation.comment
+    path = environment_file(context.layer, is_web_server=is_web_server)
+    return File.private(path, text, "root", app_unit(context.layer), Effect.RESTART)
 
 
 def _web_unit_parts(context: Context) -> Iterator[Part]:

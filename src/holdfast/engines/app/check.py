@@ -161,6 +161,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse variables that would get two values, or that the application cannot take."""
     options = AppOptions.of(layer)
     reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
+    reserved += ("DATABASE_DIRECT_URL",) if options.database_pooling else ()
     for name, text in options.environment.items():
         option = f"environment.{name}"
         # A reserved variable may be overridden on purpose: to rebuild its URL in another form from @@NAME@@
@@ -181,7 +182,8 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     database_names = [database.name for database in spec.of_kind("database")]
-    chosen_name = AppOptions.of(layer).database
+    options = AppOptions.of(layer)
+    chosen_name = options.database
     choices = " or ".join(database_names)
     if chosen_name and chosen_name not in (*database_names, NO_DATABASE):
         hint = f"write {choices}" if database_names else "add one under `layers`, or remove this option"
@@ -189,6 +191,8 @@ def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     elif not chosen_name and len(database_names) > 1:
         message = f"layer {layer.name} does not say which database it uses: {choices}"
         yield "", message, f"for example `database: {database_names[0]}`"
+    elif options.database_pooling and not any(map(options.is_pooled, spec.of_kind("database"))):
+        yield "database_pooling", f"pooling needs PostgreSQL, which {layer.name} does not use", "remove this option"
 
 
 def _check_cache(spec: Spec, layer: Layer) -> Iterator[OptionError]:

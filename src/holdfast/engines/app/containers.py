@@ -200,7 +200,8 @@ def container_command(context: Context, name: str, command: str, *, is_web_serve
     else:
         arguments += tuple(shlex.split(command))
     run_command = podman_run_command(context, is_web_server=is_web_server)
-    variables = f"--annotation={ENVIRONMENT_ANNOTATION}={environment_file(context.layer)}"
+    variables_file = environment_file(context.layer, is_web_server=is_web_server)
+    variables = f"--annotation={ENVIRONMENT_ANNOTATION}={variables_file}"
     linger = f"--env=HOLDFAST_LINGER_S={linger_s}"
     return " ".join((run_command, *container_options(context), variables, linger, *map(shlex.quote, arguments)))
 

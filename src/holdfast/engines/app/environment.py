@@ -8,7 +8,7 @@ from holdfast.common.quoting import systemd_value
 from holdfast.config.options.parameters import suggest_spelling
 from holdfast.config.spec import Layer, Problem
 from holdfast.core.contract.context import Context
-from holdfast.core.contract.kinds import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
+from holdfast.core.contract.kinds import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms, PooledSqlTerms
 from holdfast.core.contract.parts import Effect, File, escape_marks, operator_secret, value_mark
 from holdfast.core.contract.sql import SqlLogin, SqlTerms
 from holdfast.engines.app.network import service_variables
@@ -39,9 +39,10 @@ def private_config_file(layer: Layer, path: str, text: str) -> File:
     return File(path, text, group=group, mode=0o640, unit=app_unit(layer), effect=Effect.RESTART, sensitive=True)
 
 
-def environment_variables(context: Context) -> dict[str, str]:
-    """Return the environment, quoted as systemd reads an ``EnvironmentFile``."""
-    variables = _with_user_variables(context, _common_variables(context) | _host_variables(context))
+def environment_variables(context: Context, *, is_web_server: bool = False) -> dict[str, str]:
+    """Return the environment, quoted as systemd reads an ``EnvironmentFile``. Only the web server uses a pooler."""
+    provided = _common_variables(context, is_web_server=is_web_server) | _host_variables(context)
+    variables = _with_user_variables(context, provided)
     return {name: systemd_value(text) for name, text in sorted(variables.items())}
 
 
@@ -49,7 +50,7 @@ def rewritten_database_url(context: Context) -> str:
     """Return the database's own DATABASE_URL, quoted, if the application gets another form of it; otherwise ""."""
     options = AppOptions.of(context.layer)
     text = options.environment.get("DATABASE_URL", "@@DATABASE_URL@@" if options.database_scheme else "")
-    variables = _engine_database_variables(context)
+    variables = _engine_database_variables(context, is_web_server=False)
     own_references = set(REFERENCE.findall(text)).intersection(variables).difference(operator_variable_names(context))
     return systemd_value(variables["DATABASE_URL"]) if own_references else ""
 
@@ -130,11 +131,12 @@ def _reference_only_variables(context: Context) -> dict[str, str]:
     return service_variables(context) | _cache_url_fields(context)
 
 
-def _common_variables(context: Context) -> dict[str, str]:
+def _common_variables(context: Context, *, is_web_server: bool = False) -> dict[str, str]:
     """Return the secrets, and those of Holdfast's variables that are the same on all hosts."""
     layer = context.layer
     generated = {name: value_mark(generated_secret_name(layer, name)) for name in AppOptions.of(layer).secrets}
-    return _database_variables(context) | _cache_variables(context) | generated | _operator_variables(context)
+    database_variables = _database_variables(context, is_web_server=is_web_server)
+    return database_variables | _cache_variables(context) | generated | _operator_variables(context)
 
 
 def _host_variables(context: Context) -> dict[str, str]:
@@ -160,16 +162,16 @@ def operator_variable_names(context: Context) -> tuple[str, ...]:
     )
 
 
-def _database_variables(context: Context) -> dict[str, str]:
+def _database_variables(context: Context, *, is_web_server: bool = False) -> dict[str, str]:
     """Return the database's variables, with the option ``database_scheme`` applied to the URLs."""
-    variables = _engine_database_variables(context)
+    variables = _engine_database_variables(context, is_web_server=is_web_server)
     if scheme := AppOptions.of(context.layer).database_scheme:
         urls = {name: url for name, url in variables.items() if name.endswith("_URL")}
         variables |= {name: f"{scheme}:{url.partition(':')[2]}" for name, url in urls.items()}
     return variables
 
 
-def _engine_database_variables(context: Context) -> dict[str, str]:
+def _engine_database_variables(context: Context, *, is_web_server: bool) -> dict[str, str]:
     """Return the variables with which the application connects to its database, as the engine defines them."""
     servers, routes = context.bindings_of(SqlTerms), context.bindings_of(LocalSqlTerms)
     if not servers or not routes:
@@ -184,7 +186,12 @@ def _engine_database_variables(context: Context) -> dict[str, str]:
         # application. Until then, the application uses a substitute account that already has the new password.
         new_password = value_mark(new_value_name(terms.secret(account)))
         login = replace(login, rotation_user=terms.rotation_user(account), password=new_password)
-    return dict(terms.environment(login))
+    variables = dict(terms.environment(login))
+    if AppOptions.of(context.layer).database_pooling:
+        variables |= {"DATABASE_DIRECT_URL": variables["DATABASE_URL"], "DB_DIRECT_PORT": variables["DB_PORT"]}
+    if is_web_server and (poolers := context.bindings_of(PooledSqlTerms)):
+        variables |= terms.environment(replace(login, leader_port=poolers[0].offer.port))
+    return variables
 
 
 def _cache_variables(context: Context) -> dict[str, str]:

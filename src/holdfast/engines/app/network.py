@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from holdfast.config.spec import Layer, Spec
 from holdfast.core.contract.context import Context, Need
-from holdfast.core.contract.kinds import CacheTerms, LocalCacheTerms, LocalSqlTerms
+from holdfast.core.contract.kinds import CacheTerms, LocalCacheTerms, LocalSqlTerms, PooledSqlTerms
 from holdfast.core.contract.parts import File
 from holdfast.core.contract.programs import LIBRARY
 from holdfast.core.contract.services import TCP_HEALTH, LocalServiceTerms, ServiceTerms, services_of
@@ -50,7 +50,7 @@ def podman_run_command(context: Context, *, is_web_server: bool) -> str:
     allowance = next(entry for entry in context.egress.allowed if entry.untrusted.user.name == user)
     # For each port in the container, its forwarding rule: PORT, or CONTAINER_PORT:HOST_PORT if the two differ.
     forwards = {port: str(port) for address, port in allowance.endpoints if address == _LOOPBACK}
-    for default_port, router_port in _default_port_routes(context):
+    for default_port, router_port in _default_port_routes(context, is_web_server=is_web_server):
         if default_port not in (0, listen_port):
             forwards.setdefault(default_port, f"{default_port}:{router_port}")
     if is_web_server and listen_port in forwards:
@@ -61,8 +61,8 @@ def podman_run_command(context: Context, *, is_web_server: bool) -> str:
     return f"{CONTAINER_PROGRAM} run {user} {published} {','.join(forwards.values()) or 'none'}"
 
 
-def _default_port_routes(context: Context) -> Iterator[tuple[int, int]]:
-    """Yield (default port, port of the host's HAProxy) for each database and cache that is used without TLS.
+def _default_port_routes(context: Context, *, is_web_server: bool) -> Iterator[tuple[int, int]]:
+    """Yield (default port, port on the host) for each database and cache that is used without TLS.
 
     The default port must work too, because many images let the user configure a database's host but not its port.
     """
@@ -71,6 +71,8 @@ def _default_port_routes(context: Context) -> Iterator[tuple[int, int]]:
         databases = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(SqlTerms)}
         for route in context.bindings_of(LocalSqlTerms):
             leader_port, _replica_port = route.offer.terms.plain_ports
+            if is_web_server and (poolers := context.bindings_of(PooledSqlTerms)):
+                leader_port = poolers[0].offer.port
             yield databases[route.need.layer].default_port, leader_port
     if not options.cache_tls:
         caches = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(CacheTerms)}

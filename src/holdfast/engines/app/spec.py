@@ -264,6 +264,12 @@ class AppOptions(ResourceOptions):
         description="Set to false for a program that cannot be told to use TLS. It then connects unencrypted to a "
         "relay on its own host, which encrypts the connection to the database.",
     )
+    database_pooling: bool = Field(
+        default=False,
+        description="If true, the web process reaches PostgreSQL through PgBouncer, and its queries wait during a "
+        "switchover instead of failing. Session locks, LISTEN, temporary tables, SET and held cursors then work only "
+        "with DATABASE_DIRECT_URL.",
+    )
     cache_tls: bool = Field(
         default=True,
         description="Set to false for a program that connects to its cache without TLS, or without a user name. The "
@@ -312,6 +318,10 @@ class AppOptions(ResourceOptions):
         if service.kind == "cache":
             return not self.cache_tls
         return not self.database_tls and self.database in ("", service.name)
+
+    def is_pooled(self, database: Layer) -> bool:
+        """Return whether the web process connects to a database through a pooler."""
+        return self.database_pooling and self.database in ("", database.name) and database.options.can_be_pooled
 
     @property
     def needs_dcs(self) -> bool:
@@ -383,9 +393,10 @@ def app_data_dir(layer: Layer) -> str:
     return f"/var/lib/{app_name(layer)}"
 
 
-def environment_file(layer: Layer) -> str:
-    """Return the file with an application's environment."""
-    return f"/etc/holdfast/{app_name(layer)}.env"
+def environment_file(layer: Layer, *, is_web_server: bool = False) -> str:
+    """Return the file with an application's environment. A web server with a pooler has a file of its own."""
+    suffix = ".pooled" if is_web_server and AppOptions.of(layer).database_pooling else ""
+    return f"/etc/holdfast/{app_name(layer)}{suffix}.env"
 
 
 def working_dir(layer: Layer) -> str:

@@ -11,7 +11,7 @@ from holdfast.config.sources.recipe import split_release_name
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.live_import import opened_file
 from holdfast.core.contract.hooks.site_state import GATE_PROGRAM, IN_CHARGE
-from holdfast.core.contract.kinds import LocalCacheTerms, LocalSqlTerms, SharedFolderTerms
+from holdfast.core.contract.kinds import LocalCacheTerms, LocalSqlTerms, PooledSqlTerms, SharedFolderTerms
 from holdfast.core.contract.parts import File, Package, Part, escape_marks
 from holdfast.core.contract.programs import LIBRARY, launcher_file
 from holdfast.core.contract.templates import render
@@ -169,6 +169,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         speaks_http=role.is_web_server and options.speaks_http,
         instance_unit=web_unit(layer) if options.single and role.is_single and not role.is_web_server else "",
         router_units=sorted(router_units - {""}),
+        poolers=[pooler.offer.terms for pooler in context.bindings_of(PooledSqlTerms) if role.is_web_server],
+        variables_file=environment_file(layer, is_web_server=role.is_web_server),
     )
     return text.replace(_INSTANCE, "%i")
 

@@ -10,7 +10,7 @@ from holdfast.config.options.storage import BackupOptions
 from holdfast.config.spec import Layer, Spec
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.engines.app.build import database_account
+from holdfast.core.contract.sql import database_account
 from holdfast.engines.app.command_check import command_weaknesses
 from holdfast.engines.app.environment import REFERENCE
 from holdfast.engines.app.instance import TAKEOVER_S
@@ -187,7 +187,7 @@ def _check_settings(_spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
 
 def _check_restore_queries(spec: Spec) -> Iterator[Finding]:
     """Report restore-test queries for a database that no application has: the test would skip them."""
-    database_names = sorted(map(database_account, spec.of_kind("app")))
+    database_names = sorted(database_account(app.name) for app in spec.of_kind("app"))
     for layer in spec.of_kind("backup"):
         for name in BackupOptions.of(layer).check:
             if name not in database_names:

@@ -1,12 +1,13 @@
 """The ``check`` command: validate a cluster file."""
 
+from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
 
 from holdfast.cli.findings import findings_lines
 from holdfast.cli.options import FileOption, Format, OutputOption, emit
-from holdfast.cli.terminal import show
+from holdfast.cli.terminal import say, show
 from holdfast.common.finding import Finding, Severity
 from holdfast.config.explain import as_json
 from holdfast.config.load import explain
@@ -16,6 +17,7 @@ from holdfast.core.opening import CLUSTER_FILE, open_design, state_folder
 from holdfast.features.check.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from holdfast.features.check.output import explain_lines, failure_lines
 from holdfast.features.check.steps import collect_findings, summarize_file
+from holdfast.features.check.switchovers import describe_switchover_costs, list_switchover_costs
 from holdfast.features.check.tracked_state import refuse_tracked_state
 from holdfast.state.vault import Vault
 
@@ -39,11 +41,13 @@ def check(
     spec = design.spec
     all_findings = collect_findings(file, design)
     settings_rows = explain(file) if show_all else ()
+    switchover_costs = list(list_switchover_costs(design.at_main_site()))
     data: dict[str, Any] = {
         "cluster": spec.name,
         "digest": design.digest,
         "sources": list(spec.sources),
         "findings": [_finding_as_json(finding) for finding in all_findings],
+        "switchovers": [asdict(cost) for cost in switchover_costs],
     }
     if show_all:
         data["settings"] = as_json(settings_rows)
@@ -58,6 +62,8 @@ def check(
     if output is Format.TEXT and failures:
         show(failure_lines(single_failure_costs, double_failure_costs, find_smallest_remedy(spec)))
     emit(output, data, findings_lines(all_findings))
+    for sentence in describe_switchover_costs(switchover_costs):
+        say(sentence)
     summarize_file(file, design)
 
 

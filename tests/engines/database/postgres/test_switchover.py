@@ -187,7 +187,7 @@ def switch(patroni: Patroni, candidate: str | None = None) -> list[str]:
         return 0.1
 
     main.__globals__.update(try_sql=sql, stop=stop, LOOP_RUN_S=0.0)
-    main(facts(data="/data"), patroni, candidate)
+    main(facts(data="/data", poolers={}), patroni, candidate)
     return patroni.deeds
 
 

@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.core.apply.drain import find_folder_clients
+from holdfast.core.apply.drain import find_dependent_clients
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File
 from holdfast.core.design.design import Design, make_design
@@ -79,5 +79,5 @@ def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:
 
 def test_only_members_beside_a_mount_lose_its_folder() -> None:
     made = make_design(SoakFile(PLAIN, 3, PROGRAM, "postgres files").spec)
-    found = {member.host: users for member in made.members if (users := find_folder_clients(made, member))}
+    found = {member.host: users for member in made.members if (users := find_dependent_clients(made, member))}
     assert found == {host: (Member("app", host), Member("restic", host)) for host in "abc"}

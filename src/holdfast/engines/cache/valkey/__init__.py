@@ -7,6 +7,8 @@ from holdfast.engines.cache.valkey.inspection import inspections
 from holdfast.engines.cache.valkey.probes import irreplaceable_reason, probes, violations, watches
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, check, new_defaults, outage, weaknesses
 
+SWITCHOVER_COST = "for about a second, a request that uses it may fail, unless the edge can repeat it"
+
 component = Component(
     name="valkey",
     purpose="the cache",
@@ -26,6 +28,7 @@ component = Component(
     leading=Leading(
         roles=("primary",),
         switchover=switchover,
+        describe_cost=lambda _application: SWITCHOVER_COST,
         violations=violations,
         irreplaceable_reason=irreplaceable_reason,
     ),

@@ -33,6 +33,8 @@ from holdfast.engines.database.mariadb.spec import GaleraOptions, check, check_s
 from holdfast.engines.database.mariadb.symptoms import SYMPTOMS
 from holdfast.engines.database.rules import database_rules
 
+SWITCHOVER_COST = "new connections wait, so PHP notices nothing; kept connections are closed between two transactions"
+
 component = Component(
     name="galera",
     purpose="the database, for applications written for MySQL",
@@ -65,6 +67,7 @@ component = Component(
         roles=("writer",),
         standby_roles=("replica",),
         switchover=switchover,
+        describe_cost=lambda _application: SWITCHOVER_COST,
         violations=find_split_brains,
         irreplaceable_reason=explain_irreplaceable,
     ),

@@ -8,6 +8,7 @@ from holdfast.engines.database.postgres.guarantees import guarantees
 from holdfast.engines.database.postgres.inspection import inspections
 from holdfast.engines.database.postgres.names import own_names
 from holdfast.engines.database.postgres.operations import (
+    describe_switchover_cost,
     has_database,
     reason_to_restart_leader_first,
     rebuild,
@@ -57,6 +58,7 @@ component = Component(
         roles=("leader",),
         standby_roles=("sync standby",),
         switchover=switchover,
+        describe_cost=describe_switchover_cost,
         in_place_reason=reason_to_restart_leader_first,
         violations=violations,
         irreplaceable_reason=reason_not_to_replace,

@@ -6,12 +6,13 @@ A *member* is PostgreSQL with Patroni on one host. The *dcs* is Patroni's distri
 import json
 from base64 import b64encode
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from holdfast.config.spec import Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Need, Peer
 from holdfast.core.contract.hooks.site_state import IN_CHARGE
-from holdfast.core.contract.kinds import ArchiveTerms, DcsTerms
+from holdfast.core.contract.kinds import ArchiveTerms, DcsTerms, PoolerPauseTerms
 from holdfast.core.contract.parts import (
     Directory,
     Effect,
@@ -67,10 +68,16 @@ SCRIPTS = ("check", "clone", "login", "rewind", "promoted")
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Declare the services that a member offers and needs, and the ports on which members connect to each other."""
     names, options = names_of(spec, layer), PostgresOptions.of(layer)
+    poolers = Need(PoolerPauseTerms.kind, layer.name, starts_first=False, optional=True)
     return Declaration(
         offers=offers(names, options, alerts(spec, layer), has_several_databases=len(spec.of_kind(layer.kind)) > 1),
         # The archive is set up first: a server does not start if its archive_command is missing.
-        needs=(Need("dcs"), Need("archive", scope="here", optional=True, connects=False)),
+        needs=(
+            Need("dcs"),
+            Need("archive", scope="here", optional=True, connects=False),
+            poolers,
+            replace(poolers, scope="other site"),
+        ),
         peers=(
             Peer(names.port, "streaming replication", between_sites=True),
             Peer(names.api_port, "leader race and failsafe checks"),
@@ -175,6 +182,10 @@ def _facts(context: Context) -> dict[str, object]:
     `MemberFacts` in `service/facts.py` describes them, and maps these keys to its fields.
     """
     names, options = own_names(context), PostgresOptions.of(context.layer)
+    poolers = {
+        pooler.server.name: f"{pooler.host.address}:{pooler.offer.port}"
+        for pooler in context.bindings_of(PoolerPauseTerms)
+    }
     return {
         "unit": names.unit,
         "port": names.port,
@@ -202,6 +213,7 @@ def _facts(context: Context) -> dict[str, object]:
         "layer": context.layer.name,
         "max_connections": max_connections(options),
         "socket": "" if options.fails_over_early(context.spec, context.layer.hosts) else names.socket,
+        **({"poolers": poolers} if poolers else {}),
     }
 
 

@@ -6,7 +6,7 @@ from holdfast.engines.database.postgres.spec import PostgresOptions, early_failo
 
 UNSUPPORTED_FEATURES = {
     Feature.ALL_WRITE: "Only the leader of PostgreSQL takes writes.",
-    Feature.SESSION_DRAIN: "A switchover of PostgreSQL ends open transactions; the application must repeat them.",
+    Feature.SESSION_DRAIN: "A switchover of PostgreSQL ends open transactions, unless they go through a pooler.",
 }
 
 

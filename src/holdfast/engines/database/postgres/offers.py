@@ -46,6 +46,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         account=ACCOUNT,
         secret_prefix=names.secret_prefix,
         dialect=DIALECT,
+        client_program=f"{names.bin_dir}/psql",
         default_port=5432,
         relay="postgres relay",
         dumps=CODE_POINT_DUMPS if options.collation == CODE_POINT_ORDER else DUMPS,

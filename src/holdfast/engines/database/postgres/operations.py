@@ -23,6 +23,7 @@ from typing import Any
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.core.contract.hooks.survivor import Survival
+from holdfast.core.contract.kinds import PooledSqlTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Output, Reading
 from holdfast.core.contract.task import Pending, Task, until_role_left
@@ -49,8 +50,15 @@ def switchover(context: Context, to_host: str) -> Task:
         reason="the leader stops cleanly once all replicas have its WAL, and they elect a new one: nothing is lost",
         interruption="writes wait for about a second",
         pending=until_role_left(context.member, "leader"),
-        timeout_s=180.0,
+        timeout_s=240.0,
     )
+
+
+def describe_switchover_cost(application: Context) -> str:
+    """Return what a switchover costs an application without retry code."""
+    if application.bindings_of(PooledSqlTerms):
+        return "pooled queries wait for about a second, and none fails; direct connections are closed"
+    return "a request that uses an open connection fails, unless the edge can repeat it; see `database_pooling`"
 
 
 def rebuild(context: Context) -> tuple[str, ...]:

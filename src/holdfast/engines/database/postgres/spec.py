@@ -123,6 +123,11 @@ class PostgresOptions(Options):
         return True
 
     @property
+    def can_be_pooled(self) -> bool:
+        """See `Options.can_be_pooled`."""
+        return True
+
+    @property
     def has_wal(self) -> bool:
         """True: PostgreSQL has a write-ahead log."""
         return True

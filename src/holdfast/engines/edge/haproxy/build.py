@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from itertools import combinations
 
 from holdfast.config.options.ports import CACHE_ROUTE_SLOTS
-from holdfast.config.spec import Host, Layer, Problem, ShardedOptions, Spec
+from holdfast.config.spec import ApplicationOptions, Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.core.contract.context import Binding, Context, Declaration, Need, Offer
 from holdfast.core.contract.hooks.monitoring import MetricsTerms
-from holdfast.core.contract.kinds import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
+from holdfast.core.contract.kinds import PATIENT_ADDRESS, CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 from holdfast.core.contract.parts import (
     Directory,
     Effect,
@@ -28,6 +28,7 @@ from holdfast.core.contract.parts import (
 from holdfast.core.contract.services import LocalServiceTerms
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.contract.templates import render
+from holdfast.core.contract.thresholds import sessions_per_host
 from holdfast.engines.edge.haproxy import modes, relays, services, web
 from holdfast.engines.edge.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.engines.edge.headers import HEADER_SPELLINGS, RESERVED_HEADERS
@@ -61,10 +62,6 @@ CROSS_SITE_CONNECT_MS = 1000
 CHECK_TIMEOUT_S = 2
 # How long a new connection waits for a leader. This is longer than a database or a cache takes to fail over.
 LEADER_WAIT_MS = 5000
-# The number of sessions that each database server keeps free for its own programs, backups and administrators.
-RESERVED_SESSIONS = 10
-# The lowest session limit that a host gets. A typical connection pool needs this many sessions.
-MIN_SESSIONS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +91,7 @@ class Database:
     - ``servers``: this site's servers. If all of them take writes, they are tried in this order.
     - ``remote_servers``: the other site's servers, which are used only while one of them is the leader.
     - ``max_sessions``: how many sessions this host may open on each server.
+    - ``has_pooler``: whether an application on this host uses it through a pooler.
     """
 
     suffix: str
@@ -103,6 +101,7 @@ class Database:
     servers: list[Binding[SqlTerms]]
     remote_servers: list[Binding[SqlTerms]]
     max_sessions: int
+    has_pooler: bool
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -273,6 +272,7 @@ def _render_sessions_lua(context: Context) -> str:
         close_delay_ms=close_delay_ms,
         check_window_ms=check_window_ms,
         shared_farms=shared_farms,
+        has_pooler=any(database.has_pooler for database in databases),
     )
 
 
@@ -336,6 +336,7 @@ def _render_configuration(context: Context) -> str:
         statistics=STATISTICS_SOCKET,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
         databases=list(routed_databases(context)),
+        patient_address=PATIENT_ADDRESS,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
         header_spellings=HEADER_SPELLINGS,
         web=_render_web_configuration(context) if context.spec.of_kind("edge") else "",
@@ -375,12 +376,9 @@ def routed_databases(context: Context) -> Iterator[Database]:
             servers = [binding for binding in bindings if binding.host.site == context.host.site]
             remote_servers = [binding for binding in bindings if binding.host.site != context.host.site]
             session_limit = sessions_per_host(terms.max_sessions, len(context.spec.hosts_of("app")))
-            yield Database(suffix, *ports_of(layer), terms, servers, remote_servers, session_limit)
-
-
-def sessions_per_host(max_sessions: int, host_count: int) -> int:
-    """Return the session limit of each host, so that together they stay within a database server's limit."""
-    return max(MIN_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
+            local_apps = (app for app in context.spec.of_kind("app") if context.host.name in app.hosts)
+            has_pooler = any(ApplicationOptions.of(app).is_pooled(layer) for app in local_apps)
+            yield Database(suffix, *ports_of(layer), terms, servers, remote_servers, session_limit, has_pooler)
 
 
 def _quote_for_haproxy(text: str) -> str:

@@ -24,9 +24,8 @@ from holdfast.core.contract.parts import (
     value_mark,
 )
 from holdfast.core.contract.programs import code_digest_file
-from holdfast.core.contract.sql import SqlTerms
+from holdfast.core.contract.sql import SqlTerms, database_account
 from holdfast.core.contract.templates import render
-from holdfast.engines.app.build import database_account
 from holdfast.engines.app.spec import AppOptions, app_name, data_folder_path
 from holdfast.features.live_import.engine.names import KEY_LENGTH, KEY_TEXT, ImporterNames
 
@@ -141,7 +140,7 @@ def make_follow_job(application: Layer, live_import: LiveImport, following: Foll
         source_port=live_import.database_port,
         tunnel_port=ImporterNames(application).tunnel_port,
         password=password,
-        database=database_account(application),
+        database=database_account(application.name),
         settings=dict(following.settings),
         facts=dict(live_import.engine_facts),
     )

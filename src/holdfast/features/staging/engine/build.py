@@ -26,12 +26,11 @@ from holdfast.core.contract.parts import (
     value_mark,
 )
 from holdfast.core.contract.programs import launcher_file
-from holdfast.core.contract.sql import SqlTerms
+from holdfast.core.contract.sql import SqlTerms, database_account
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.engines.app.background import Worker
 from holdfast.engines.app.build import build as build_application
-from holdfast.engines.app.build import database_account
 from holdfast.engines.app.build import declare as declare_application
 from holdfast.engines.app.environment import CA_FILE
 from holdfast.engines.app.recipes import DEPENDENCY_BIN_DIRS
@@ -131,6 +130,8 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
         workers={"database": database} if _has_database(spec, production) else {},
         database=NO_DATABASE,
         database_tls=production_options.database_tls,
+        # The copy gets the same variables, but no pooler: its database never changes the leader.
+        database_pooling=production_options.database_pooling,
         cache=NO_CACHE,
         mail="catch",
     )
@@ -207,7 +208,7 @@ def _as_application(context: Context) -> Context:
     for binding in context.bindings_of(SqlTerms)[:1]:
         terms = replace(binding.offer.terms, secret_prefix=f"{names.secret_prefix}database", rotation_user=None)
         # Keep production's account name, because the views and triggers in its dump name that account as their owner.
-        need = replace(binding.need, account=database_account(context.layer))
+        need = replace(binding.need, account=database_account(context.layer.name))
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         # An application normally reaches its database through a local HAProxy with several ports. The copy has no
         # such proxy, so each of those ports is set to the port of the copy's database server.
@@ -253,7 +254,12 @@ def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
 
 def _render_settings(context: Context, copy_layer: Layer) -> str:
     production, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
-    load_command = (names.program_path("database"), "load", f"{names.folder}/database", database_account(production))
+    load_command = (
+        names.program_path("database"),
+        "load",
+        f"{names.folder}/database",
+        database_account(production.name),
+    )
     has_database = _has_database(context.spec, production)
     listen_addresses = [(context.host.address, names.port)]
     if has_database:

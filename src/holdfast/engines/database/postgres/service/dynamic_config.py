@@ -13,6 +13,7 @@ import sys
 import time
 import urllib.error
 from collections.abc import Callable, Iterable
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from holdfast.host.waiting import wait_until
 
 from .facts import MemberFacts, read_facts
 from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
+from .pausing import TRANSACTION_WAIT_S, poolers_paused
 from .postmaster import extract_fatal_errors
 
 # The configuration in the dcs has three keys that do not come from FILES:
@@ -160,7 +162,7 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
     """Restart PostgreSQL here. If it does not come up, roll the configuration back for all members."""
     started_at = time.time()
     try:
-        restart_in_order(api)
+        restart_in_order(facts, api)
     except (HostError, OSError):
         errors = read_start_errors(facts, started_at)
         if is_running(api) or not errors:
@@ -189,9 +191,9 @@ def list_changed_parameters(new_config: Config, former_config: Config) -> list[s
     ]
 
 
-def restart_in_order(api: PatroniApi) -> None:
+def restart_in_order(facts: MemberFacts, api: PatroniApi) -> None:
     """Restart this member, and also the leader if the change requires that. Raises HostError, OSError."""
-    restart_member(api)
+    restart_member(facts, api)
     if has_pending_restart(api):
         # A replica cannot run with a lower limit (such as max_connections) than its leader. So if the restart is
         # still pending, a limit was lowered, and the leader has to restart first.
@@ -200,17 +202,20 @@ def restart_in_order(api: PatroniApi) -> None:
             sys.exit(os.EX_TEMPFAIL)
         leader = find_leader_api(api)
         if leader and has_pending_restart(leader):
-            restart_member(leader)
+            restart_member(facts, leader)
             wait_until("the leader's change to arrive here", lambda: is_up(api), timeout_s=30)
             time.sleep(2)
-        restart_member(api)
+        restart_member(facts, api)
     wait_until("the new parameters to take effect", lambda: is_up(api) and not has_pending_restart(api), timeout_s=30)
 
 
-def restart_member(api: PatroniApi) -> None:
+def restart_member(facts: MemberFacts, api: PatroniApi) -> None:
     """Restart a member if a restart is pending, and wait until it runs. Raises HostError, OSError."""
+    status = api.try_get("/patroni")
+    stops_leader = status.get("role") == "primary" and status.get("pending_restart")
     try:
-        api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
+        with poolers_paused(facts, time.monotonic() + TRANSACTION_WAIT_S) if stops_leader else nullcontext():
+            api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
         # Patroni also answers with an error if the server is still in recovery. That is not a failure.
         if "still starting" not in (text := describe_error(error)):

@@ -46,6 +46,7 @@ class MemberFacts:
       `early_failover` is in effect, because the component `watcher` then makes that check.
     - ``patroni_file``: Patroni's configuration file.
     - ``layer``: the name of the database's layer. The layer's share of the host's memory is looked up by this name.
+    - ``poolers``: the address:port at which each pooler of an application is paused, by the pooler's name.
     """
 
     name: str
@@ -74,6 +75,7 @@ class MemberFacts:
     patroni_file: str = ""
     layer: str = ""
     max_connections: int = 200
+    poolers: dict[str, str] = field(default_factory=dict)
 
     @property
     def corrupt_marker(self) -> Path:

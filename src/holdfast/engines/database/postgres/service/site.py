@@ -34,6 +34,7 @@ from .dynamic_config import STANDBY_KEY, Config, omit_keys, read_config_files
 from .facts import MemberFacts, read_facts
 from .heartbeat import SLOT, beat_and_report
 from .patroni_api import LOOP_RUN_S, WAKE_UP, PatroniApi
+from .pausing import poolers_paused, wait_for_long_transactions
 from .rebuild import quarantine_data
 from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
@@ -49,6 +50,8 @@ IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
 # How long replicas wait for their leader to stop cleanly. After that they set the fence themselves, and Patroni stops
 # the leader with an immediate shutdown.
 CLEAN_STOP_TIMEOUT_S = 30.0
+# The part of that time for which the leader waits for long transactions.
+TRANSACTION_WAIT_S = 5.0
 # How long the verb `prepare` waits. It must be shorter than the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
 # A diverged server is left alone for this long after its start, because Patroni may be about to rewind it.
@@ -162,11 +165,14 @@ def stop_cleanly(facts: MemberFacts) -> None:
     """
     # Errors are harmless: the caller fences this site next, and the other site waits for all WAL in any case.
     with suppress(HostError, OSError):
+        deadline_s = time.monotonic() + TRANSACTION_WAIT_S
+        wait_for_long_transactions(facts, deadline_s)
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
-        # Make Patroni's loop run now, so that it does not run in the middle of the stop.
-        PatroniApi(facts.url, facts.tls).request("/config", "PATCH", WAKE_UP)
-        time.sleep(LOOP_RUN_S)
-        stop_server(facts, f"--timeout={FAST_STOP_TIMEOUT_S:.0f}")
+        with poolers_paused(facts, deadline_s):
+            # Make Patroni's loop run now, so that it does not run in the middle of the stop.
+            PatroniApi(facts.url, facts.tls).request("/config", "PATCH", WAKE_UP)
+            time.sleep(LOOP_RUN_S)
+            stop_server(facts, f"--timeout={FAST_STOP_TIMEOUT_S:.0f}")
         print("the leader has stopped cleanly")
 
 

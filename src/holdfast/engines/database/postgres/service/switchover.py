@@ -24,6 +24,7 @@ from .patroni_api import (
     is_corrupt,
     list_members,
 )
+from .pausing import TRANSACTION_WAIT_S, poolers_paused, wait_for_long_transactions
 from .postmaster import PID_LINE, PORT_LINE, is_stopping, list_children, open_pidfd, read_pid_file_number, send_signal
 from .sessions import member_sql
 
@@ -70,15 +71,18 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
     if leader != own_name or leader == candidate:
         print(f"{leader} leads already")
         return
+    deadline_s = time.monotonic() + TRANSACTION_WAIT_S
+    wait_for_long_transactions(facts, deadline_s)
     try_sql(facts, CHECKPOINTS_SQL)
     stop_archiver(facts)
-    reason = find_election_obstacle(api.request("/cluster"), api.request("/config"), own_name, candidate)
-    if reason:
-        print(f"using Patroni's own, slower switchover: {reason}")
-        request = {"leader": own_name, "candidate": candidate or choose_candidate(api, own_name)}
-        print(api.request("/switchover", "POST", request, timeout=60))
-    else:
-        stop_for_election(facts, api, candidate)
+    with poolers_paused(facts, deadline_s):
+        reason = find_election_obstacle(api.request("/cluster"), api.request("/config"), own_name, candidate)
+        if reason:
+            print(f"using Patroni's own, slower switchover: {reason}")
+            request = {"leader": own_name, "candidate": candidate or choose_candidate(api, own_name)}
+            print(api.request("/switchover", "POST", request, timeout=60))
+        else:
+            stop_for_election(facts, api, candidate)
     wait_until("this member to follow a new leader", lambda: follows_new_leader(api, own_name), 60)
     leader = find_leader_name(api.request("/cluster")["members"])
     if candidate not in (None, leader):

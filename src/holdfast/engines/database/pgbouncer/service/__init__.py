@@ -1,0 +1,1 @@
+"""The programs that pause and examine a pooler on its host."""
