@@ -13,7 +13,7 @@ from holdfast.config.placement import keep_histories_in_place
 from holdfast.config.spec import Spec
 from holdfast.core.contract.hooks.live_import import live_imports_in
 from holdfast.core.contract.hooks.survivor import lost_hosts_in
-from holdfast.core.contract.parts import IMPORTED_PREFIX, OPERATOR_SECRET_PREFIX
+from holdfast.core.contract.parts import IMPORTED_PREFIX, OPERATOR_SECRET_PREFIX, variable_of_key
 from holdfast.core.design.layout import Layout
 from holdfast.host import records
 from holdfast.state import formats
@@ -49,7 +49,7 @@ def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> 
         prefix, _, rest = name.partition("/")
         layer, _, variable = rest.partition("/")
         if prefix == OPERATOR_SECRET_PREFIX:
-            variables[layer] = (*variables.get(layer, ()), variable.upper())
+            variables[layer] = tuple(sorted((*variables.get(layer, ()), variable_of_key(variable))))
     return replace(
         spec,
         secret_variables=MappingProxyType(variables),

@@ -28,6 +28,7 @@ from holdfast.core.contract.parts import (
     Certificate,
     Secret,
     fill_variables,
+    operator_secret,
     value_mark,
 )
 from holdfast.core.design.design import Design
@@ -298,6 +299,13 @@ class Vault:
         if text:
             self._values[name] = text
 
+    def set_variable(self, layer: str, name: str, value: str | None) -> None:
+        """Set a secret variable of an application, which may be empty; None removes it."""
+        key = operator_secret(layer, name).name
+        self._values.pop(key, None)
+        if value is not None:
+            self._values[key] = value
+
     def can_lock_out(self, host: str) -> bool:
         """Return whether a host has a lock-out token; Holdfast 1.0.0 created none.
 
@@ -344,10 +352,10 @@ class Vault:
 
     def operator_secrets_of(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
         """Return the operator-supplied values of the variables ``names``. Raises VaultError if one is unset."""
-        variables = {name: self._values.get(f"{OPERATOR_SECRET_PREFIX}/{layer}/{name.lower()}", "") for name in names}
-        if missing := next((name for name, text in variables.items() if not text), ""):
+        keys = {name: operator_secret(layer, name).name for name in names}
+        if missing := next((name for name, key in keys.items() if key not in self._values), ""):
             raise VaultError(f"{missing} is not set: run holdfast secret set {missing} --app {layer}")
-        return variables
+        return {name: self._values[key] for name, key in keys.items()}
 
     def read_user_files(self, design: Design) -> dict[str, str]:
         """Return only the design's values that come from user-supplied files. Raises VaultError."""

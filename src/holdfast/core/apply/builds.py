@@ -62,7 +62,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     missing_outputs = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
     release_dir, dependencies_dir = release_directories(job.recipe.home, job.release)
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
-    secret_names = {text: name for name, text in job.secret_variables.items()}
+    secret_names = {text: name for name, text in job.secret_variables.items() if text}
     with ExitStack() as stack:
         # Each file enters the store when it is closed, and ExitStack closes them in reverse order. The release is
         # opened first, so it appears in the store only after all of its pieces.

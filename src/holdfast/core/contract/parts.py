@@ -309,7 +309,14 @@ def systemd_drop_in(unit: str, text: str) -> File:
 
 def operator_secret(layer: str, variable: str) -> Secret:
     """Return the secret for an operator-set variable of a layer."""
-    return Secret(f"{OPERATOR_SECRET_PREFIX}/{layer}/{variable.lower()}", set_by_operator=True)
+    # A mark has no capital letters, so those of the variable become small, and its small letters get a hyphen.
+    key = re.sub("[a-z]", r"-\g<0>", variable).lower()
+    return Secret(f"{OPERATOR_SECRET_PREFIX}/{layer}/{key}", set_by_operator=True)
+
+
+def variable_of_key(key: str) -> str:
+    """Return the variable for the last part of the name of an `operator_secret`."""
+    return re.sub("-(.)", lambda match: match[1].lower(), key.upper())
 
 
 def value_mark(name: str) -> str:

@@ -18,7 +18,6 @@ from holdfast.config.spec import Layer
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.hooks.live_import import LiveImport
 from holdfast.core.contract.kinds import PublicCertificateTerms
-from holdfast.core.contract.parts import operator_secret
 from holdfast.core.errors import RunError
 from holdfast.core.opening import address_of, find_leader_hosts, is_lab, open_cluster
 from holdfast.engines.app.environment import generated_secret_name
@@ -108,7 +107,7 @@ def copy_secrets(cluster: Cluster, live_import: LiveImport) -> None:
         if (secret := generated_secret_name(spec.layers[name], variable)) in values:
             cluster.vault.set_operator_secret(secret, values[secret])
     for variable, value in old_cluster.vault.operator_secrets_of(name, spec.secret_variables.get(name, ())).items():
-        cluster.vault.set_operator_secret(operator_secret(name, variable).name, value)
+        cluster.vault.set_variable(name, variable, value)
 
 
 async def copy_certificate(cluster: Cluster, live_import: LiveImport) -> None:

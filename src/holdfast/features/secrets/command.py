@@ -2,7 +2,7 @@
 
 import re
 import sys
-from dataclasses import replace
+from contextlib import nullcontext
 from getpass import getpass
 from pathlib import Path
 from typing import Annotated
@@ -12,41 +12,96 @@ import typer
 from holdfast.cli.options import AppOption, FileOption, Format, OutputOption, TimeoutOption, YesOption, emit
 from holdfast.cli.terminal import say, show
 from holdfast.common.errors import UsageError
-from holdfast.config.spec import Problem, Spec
-from holdfast.config.validation.references import find_reference_problems
+from holdfast.config.env_file import NAME_HINT, check_value, parse_env_file
+from holdfast.config.fields import VARIABLE
+from holdfast.config.load import MAX_FILE_BYTES, STDIN
 from holdfast.core.apply import gate
-from holdfast.core.contract.parts import operator_secret
-from holdfast.core.design.design import make_design
 from holdfast.core.errors import RunError
 from holdfast.core.opening import CLUSTER_FILE, open_cluster, open_design, resolve_application
 from holdfast.features.secrets.steps import rotate_secrets
+from holdfast.features.secrets.variables import change_variables, find_override, select_imported
 
-NameArgument = Annotated[str, typer.Argument(help="The name of the environment variable, in capital letters.")]
-APPLY_HINT = "holdfast apply rolls this change out, one server at a time"
+NameArgument = Annotated[str, typer.Argument(help="The name of the environment variable.")]
+ApplyOption = Annotated[bool, typer.Option("--apply", help="Roll the change out now, as holdfast apply does.")]
 
 
-def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
+def secret_set(
+    name: NameArgument,
+    app: AppOption = "",
+    empty: Annotated[bool, typer.Option("--empty", help="Set the variable to an empty value.")] = False,
+    apply: ApplyOption = False,
+    yes: YesOption = False,
+    file: FileOption = CLUSTER_FILE,
+) -> None:
     """Give an application a secret environment variable.
 
     It prompts for the value, or reads it from standard input. A trailing newline is removed.
 
     A variable that the cluster provides, such as DATABASE_URL, is refused unless the cluster file gives it up.
     """
+    if "=" in name:
+        raise UsageError("a value would stay in your shell's history: give only the name, or use secret import")
+    if not re.fullmatch(VARIABLE, name):
+        raise UsageError(f"{name!r} is not a valid variable name: {NAME_HINT}")
+    design = open_design(file)
+    layer = resolve_application(file, design.spec, app)
+    if problem := find_override(design, layer, name):
+        raise UsageError(f"{problem.message}; nothing was changed\n{problem.hint}")
+    change_variables(file, design, layer, {name: "" if empty else _read_value(name)}, apply, yes)
+
+
+def _read_value(name: str) -> str:
     value = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
-    if not value.strip() or "\0" in value:
-        raise UsageError(f"no value was given for {name}: nothing was changed")
-    layer = _store_secret(file, app, name, value.rstrip("\r\n"))
-    say(f"{name} is set for {layer}: {APPLY_HINT}")
+    # A password manager that fails prints nothing.
+    if not value.strip():
+        raise UsageError(f"no value was given for {name}: nothing was changed. For an empty value, add --empty")
+    try:
+        return check_value(value.rstrip("\r\n"))
+    except UnicodeError:
+        raise
+    except ValueError as error:
+        raise UsageError(f"{name}: {'; '.join(error.args)}") from None
 
 
-def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
+def secret_import(
+    env_file: Annotated[Path, typer.Argument(help="A file with lines NAME=VALUE, or - for standard input.")] = STDIN,
+    app: AppOption = "",
+    apply: ApplyOption = False,
+    yes: YesOption = False,
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Set all variables of a .env file as secrets. Other secrets stay, and a file with an error changes nothing.
+
+    Variables that the cluster provides, such as DATABASE_URL, are left out. So are those under `environment`.
+    """
+    design = open_design(file)
+    layer = resolve_application(file, design.spec, app)
+    place = "standard input" if env_file == STDIN else str(env_file)
+    if env_file == STDIN and sys.stdin.isatty():
+        say("paste lines of NAME=VALUE, then press Ctrl-D")
+    # It may be a pipe, as in <(command).
+    with nullcontext(sys.stdin.buffer) if env_file == STDIN else env_file.open("rb") as stream:
+        content = stream.read(MAX_FILE_BYTES + 1)
+    if len(content) > MAX_FILE_BYTES:
+        raise UsageError(f"{place} has more than {MAX_FILE_BYTES} bytes: is it a .env file?")
+    if not (values := select_imported(design, layer, parse_env_file(place, content))):
+        raise UsageError(f"{place} has no variable to set: nothing was changed")
+    change_variables(file, design, layer, values, apply, yes)
+
+
+def secret_remove(
+    name: NameArgument,
+    app: AppOption = "",
+    apply: ApplyOption = False,
+    yes: YesOption = False,
+    file: FileOption = CLUSTER_FILE,
+) -> None:
     """Remove a variable that was set with `secret set`."""
     design = open_design(file)
     layer = resolve_application(file, design.spec, app)
     if name not in design.spec.secret_variables.get(layer, ()):
         raise UsageError(f"{layer} has no secret {name}: see holdfast secret list")
-    _store_secret(file, app, name, "")
-    say(f"{name} is removed from {layer}: {APPLY_HINT}")
+    change_variables(file, design, layer, {name: None}, apply, yes)
 
 
 def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -55,33 +110,6 @@ def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.T
     lines = [f"{layer}  {name}" for layer, names in names_by_layer.items() for name in names]
     data = {"secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
     emit(output, data, "\n".join(lines) or "no secrets are set")
-
-
-def _store_secret(file: Path, app: str, name: str, value: str) -> str:
-    """Store a secret in the vault, or remove it if ``value`` is "". Return the layer's name. Raises UsageError."""
-    cluster = open_cluster(file)
-    layer = resolve_application(file, cluster.design.spec, app)
-    if not re.fullmatch("[A-Z_][A-Z0-9_]*", name):
-        raise UsageError(
-            f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
-        )
-    if value:
-        _refuse_override(cluster.design.spec, layer, name)
-    cluster.vault.set_operator_secret(operator_secret(layer, name).name, value)
-    cluster.vault.save()
-    return layer
-
-
-def _refuse_override(spec: Spec, layer: str, name: str) -> None:
-    """Raise UsageError if a secret of this name would make the cluster file invalid."""
-
-    def find_problems(*names: str) -> list[Problem]:
-        return find_reference_problems(make_design(replace(spec, secret_variables={layer: names})))
-
-    other_problems = [problem.path for problem in find_problems()]
-    for problem in find_problems(name):
-        if problem.path not in other_problems:
-            raise UsageError(f"{problem.message}; nothing was changed\n{problem.hint}")
 
 
 def secret_rotate(

@@ -7,7 +7,12 @@ VERBS = {
     "secret set": Verb(
         CHANGE,
         "Give an application a secret environment variable.",
-        ("holdfast secret set STRIPE_KEY", "holdfast secret set STRIPE_KEY --app shop <key.txt"),
+        ("holdfast secret set STRIPE_KEY --apply", "holdfast secret set STRIPE_KEY --app shop <key.txt"),
+    ),
+    "secret import": Verb(
+        CHANGE,
+        "Set all variables of a .env file as secrets.",
+        ("holdfast secret import .env --apply", "heroku config --shell | holdfast secret import"),
     ),
     "secret list": Verb(LOOK, "The names of each application's secrets.", ("holdfast secret list",)),
     "secret remove": Verb(CHANGE, "Remove a secret variable.", ("holdfast secret remove STRIPE_KEY",)),
