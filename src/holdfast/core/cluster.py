@@ -33,6 +33,7 @@ from holdfast.core.fleet import Connect, Fleet, connect_fleet, inspect_hosts, li
 from holdfast.core.host_changes.transition import ConnectFormerHost, Transition, forget_layout, refuse_layout
 from holdfast.core.lock import locked
 from holdfast.core.operation import Operation, Restart, refuse_takeovers
+from holdfast.core.plan.overview import describe_edits, digest_options
 from holdfast.core.plan.plan import HostState, Plan, describe_stale_plan, make_plan, with_roles
 from holdfast.core.status.root_causes import with_root_causes
 from holdfast.core.status.status import NOT_ASKED, Status, derive_status
@@ -41,7 +42,7 @@ from holdfast.ssh.connection import Wire
 from holdfast.state import authority, copies
 from holdfast.state.folder import claim
 from holdfast.state.formats import refuse_newer_host
-from holdfast.state.history import Run, record_run
+from holdfast.state.history import OPTIONS_FILE, Run, read_applied_options, record_run
 from holdfast.state.host_keys import record_host_keys
 from holdfast.state.releases import Releases, Tree
 from holdfast.state.vault import Vault
@@ -83,7 +84,8 @@ class Cluster:
         """
         refuse_layout(self.vault.path.parent, self.design)
         async with self.open_fleet() as fleet:
-            return await copies.with_outdated_copies(await self._plan_on(fleet), fleet, self.vault)
+            plan = await copies.with_outdated_copies(await self._plan_on(fleet), fleet, self.vault)
+        return replace(plan, edits=describe_edits(read_applied_options(self.file), digest_options(self.design.spec)))
 
     async def build(self, layer: str, recipe: Recipe, release: str, source: Tree) -> None:
         """Build a release on a host of the application; see `builds.build`. Raises RunError, UnreachableError."""
@@ -166,6 +168,7 @@ class Cluster:
                             await step.carry_out(ctx)
                 if any(isinstance(step, Plan) for step in operation.steps):
                     Releases.beside(self.file).mark_live()
+                    run.write(OPTIONS_FILE, digest_options(self.design.spec))
                 # End the run first, so that the history on the servers includes its outcome.
                 run.end("done")
                 await self.save_state(ctx, operation.command, interim=False)

@@ -21,8 +21,10 @@ from holdfast.host import files, records
 from holdfast.host.files import naming
 from holdfast.state.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
+# The digests of the cluster file's options, written by each run that has brought the servers to its design.
+OPTIONS_FILE = "options.json"
 # The files in a run's folder. The list of past runs is built from the SUMMARY_FILES alone.
-SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
+SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl", OPTIONS_FILE)
 # The key of `release_log.py` in run.json.
 RELEASES_KEY = "releases"
 # The file that holds the measurements of a run, by verb.
@@ -133,6 +135,12 @@ def past_runs(cluster_file: Path) -> tuple[RunSummary, ...]:
             fields |= {name: end_record.get(name, "") for name in ("result", "ended")}
             summaries.append(RunSummary(str(run_dir), id=short_id, lab=start_record.get("lab"), **fields))
     return tuple(summaries)
+
+
+def read_applied_options(cluster_file: Path) -> dict[str, str]:
+    """Return the content of the latest `OPTIONS_FILE`; {} if there is none."""
+    paths = list(runs_folder(cluster_file).glob(f"*/{OPTIONS_FILE}"))
+    return read_json(max(paths)) if paths else {}
 
 
 def read_json(path: Path) -> dict[str, Any]:

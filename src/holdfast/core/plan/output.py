@@ -14,6 +14,7 @@ from holdfast.config.new_defaults import NewDefault
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Effect
 from holdfast.core.operation import OperationStep
+from holdfast.core.plan.overview import fold_routine_changes, list_own_changes
 from holdfast.core.plan.plan import Change, Plan
 
 # If a new member has more additions than this, they are counted instead of listed.
@@ -31,8 +32,9 @@ _PART_KINDS = ("program", "package", "user", "directory", "archive", "file", "li
 def plan_lines(plan: Plan, diffs: bool | None, verbose: bool = False) -> Iterator[Line]:
     """Render a plan.
 
-    File diffs are shown in full if ``diffs`` is True, hidden if it is False, and shortened if it is None. With
-    ``verbose``, no diff is shortened, and every change is listed instead of being counted or grouped.
+    File diffs are shown in full if ``diffs`` is True, hidden if it is False, and shortened if it is None. Unless
+    it is True, routine changes are folded into one line. With ``verbose``, no diff is shortened, and every change is
+    listed instead of being counted, folded or grouped.
     """
     # A takeover permanently stops a service that Holdfast does not manage, so these are shown first.
     for takeover in plan.takeovers:
@@ -43,10 +45,14 @@ def plan_lines(plan: Plan, diffs: bool | None, verbose: bool = False) -> Iterato
     if changes := [change for change in plan.changes if change.effect is not Effect.TAKEOVER]:
         yield make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
         yield BLANK
+        if own_changes := list_own_changes(plan):
+            yield make_line(("In short:", "bold"))
+            yield from (make_line(clean(line), indent=2, hang=2) for line in own_changes)
+            yield BLANK
         is_folded = diffs is None and not verbose and any(change.diff and not change.drift for change in changes)
         if is_folded or diffs is False:
             changes = [replace(change, diff=_fold_diff(change, plan) if is_folded else "") for change in changes]
-        yield from _member_lines(changes, plan.new_hosts, verbose)
+        yield from _member_lines(changes, plan.new_hosts, verbose, folds=not (verbose or diffs))
         if is_folded:
             yield make_line((_FOLD_NOTICE, "dim"), indent=2)
         yield BLANK
@@ -121,7 +127,7 @@ def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -
     return changes if is_new_member else ()
 
 
-def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], verbose: bool) -> list[Line]:
+def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], verbose: bool, folds: bool) -> list[Line]:
     """Return a table of the changes that are only counted, followed by the other changes.
 
     Unless ``verbose`` is set, a change that several members of a component share is listed once, below their names.
@@ -131,7 +137,8 @@ def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], verbo
         summarized_changes = () if verbose else _select_changes_to_summarize(changes, member.host in new_hosts)
         if summarized_changes:
             summarized_by_member[member] = summarized_changes
-        listed_changes += [change for change in changes if change not in summarized_changes]
+        other_changes = [change for change in changes if change not in summarized_changes]
+        listed_changes += fold_routine_changes(other_changes) if folds else other_changes
     # With the host name blanked, the same change on several hosts compares equal and falls into one group.
     members_by_change = group_by_key(
         (change if verbose else replace(change, member=Member(change.member.component, "")), change.member)

@@ -110,6 +110,7 @@ class Plan:
     - ``new_hosts``: the hosts that Holdfast has never changed.
     - ``unfinished``: whether an earlier command was interrupted. If so, even an empty plan must be applied.
     - ``new_defaults``: the changed defaults that this plan brings to a cluster from before version 2.0.
+    - ``edits``: the options of the cluster file that have changed since the last apply, as phrases.
     """
 
     cluster: str
@@ -121,6 +122,7 @@ class Plan:
     new_hosts: tuple[str, ...] = ()
     unfinished: bool = False
     new_defaults: tuple[NewDefault, ...] = ()
+    edits: tuple[str, ...] = ()
 
     @property
     def is_empty(self) -> bool:
@@ -298,7 +300,8 @@ def _diff_file(part: File, state: Mapping[str, Any], secret_names: Mapping[str, 
     if part.sensitive or "text" not in state:
         return ""
     before = redact_secrets(state["text"], secret_names).splitlines(keepends=True)
-    after = unescape_content(part.content).splitlines(keepends=True)
+    # An imported secret may be an ordinary word or address, which must not look like a change.
+    after = redact_secrets(unescape_content(part.content), secret_names).splitlines(keepends=True)
     lines = list(unified_diff(before, after, f"{part.path} (now)", f"{part.path} (wanted)", n=2))
     # In a file with secrets, a removed line may hold an old secret that can no longer be recognised.
     return "".join(_hide_removed_line(line) if values_in(part.content) else line for line in lines)
