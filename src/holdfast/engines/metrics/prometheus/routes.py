@@ -10,6 +10,7 @@ from holdfast.engines.metrics.prometheus.spec import MetricsOptions, Receiver
 OPERATORS_RECEIVER, HEARTBEAT_RECEIVER, NULL_RECEIVER = "people", "heartbeat", "nobody"
 # News of a release travels as an alert of this name, to a receiver of its own.
 RELEASE_ALERT, RELEASES_RECEIVER = "Release", "releases"
+_NEWS = "{{ .CommonAnnotations.what }}"
 
 
 def configuration(
@@ -32,7 +33,9 @@ def configuration(
             settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
         operators_receiver.setdefault(config_key, []).append({"send_resolved": True, **settings})
         if receiver.releases:
-            text = {"text": "{{ .CommonAnnotations.what }}"} if "text" in settings else {}
+            text = {"text": _NEWS} if "text" in settings else {}
+            # Slack would show it in red, and notify of a "FIRING" alert.
+            text |= {"color": "#808080", "fallback": _NEWS} if receiver.slack else {}
             releases_receiver.setdefault(config_key, []).append({"send_resolved": False, **settings, **text})
     releases_route = {
         "matchers": [f'alertname="{RELEASE_ALERT}"'],
