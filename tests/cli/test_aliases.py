@@ -34,7 +34,7 @@ def test_no_alias_hides_a_command() -> None:
         ("rotate -y", "use holdfast secret rotate"),
         ("state key", "use holdfast secret recovery-key"),
         ("release news -y", "No such command 'news'"),
-        ("release rollback news -y", "unexpected extra argument"),
+        ("release rollback news -y", "--app selects an application"),
         ("app restart cache -y", "unexpected extra argument"),
         ("lab soak", "No such command 'soak'"),
     ],

@@ -151,7 +151,7 @@ def test_commands_last_until_their_last_process_ends(cluster):
         done = cluster.holdfast(
             "app", "run", "--app", app, "--", "sh", "-c", "sh background.sh run 3; exit 7", expect=7
         )
-        assert "waiting for its background processes" in done.stdout
+        assert "waiting for its background processes" in done.stderr
         assert "ended" in read(cluster, f"/var/lib/{folder}/run")
 
 

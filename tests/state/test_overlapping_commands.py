@@ -66,6 +66,7 @@ STAND_INS = {
     "apply": ("app import", "app move", "lab demo"),
     "release": ("staging promote", "drill run", "drill prove"),
     "release rollback": ("restore",),
+    "secret set": ("secret import",),
     "staging create": ("staging remove",),
     "secret rotate": ("secret recovery-key",),
     "remove": ("lab up", "lab down"),
@@ -75,6 +76,8 @@ READERS = {
     *("init", "check", "show design", "show config", "show schema", "show version", "mail retry", "mail drop"),
     *(
         "app run",
+        "app shell",
+        "app db",
         "app maintenance",
         "app purge",
         "staging update",

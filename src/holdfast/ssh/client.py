@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import shlex
 import socket
 from base64 import b64decode
@@ -68,6 +69,30 @@ def _to_host_key(key: asyncssh.SSHKey) -> HostKey:
     return HostKey(key.export_public_key("openssh").decode().strip(), key.get_fingerprint())
 
 
+class RemoteProcess:
+    """A running command with all its standard streams; see `SshWire.start`."""
+
+    def __init__(self, host: str, process: asyncssh.SSHClientProcess[bytes]) -> None:
+        self._host = host
+        self._process = process
+        self.stdout, self.stderr = _read_chunks(process.stdout), _read_chunks(process.stderr)
+
+    async def feed(self, stdin: AsyncIterable[bytes]) -> None:
+        """Write the command's standard input, and close it."""
+        await _feed_stdin(self._process, stdin)
+
+    def resize(self, size: os.terminal_size) -> None:
+        """Change the size of the command's terminal."""
+        self._process.change_terminal_size(size.columns, size.lines)
+
+    async def wait(self) -> int:
+        """Return the exit code, as a shell reports it. Raises WireError."""
+        await self._process.wait_closed()
+        if (code := self._process.returncode) is None:
+            raise WireError(f"{self._host}: connection lost")
+        return code if code >= 0 else 128 - code
+
+
 class SshWire:
     """An open SSH connection to one machine.
 
@@ -123,6 +148,18 @@ class SshWire:
                     feeder.cancel()
                 await self._check_exit_status(process)
         except (asyncssh.Error, OSError) as error:
+            raise WireError(f"{self._host}: connection lost: {error}") from error
+
+    @contextlib.asynccontextmanager
+    async def start(self, argv: Sequence[str], size: os.terminal_size | None) -> AsyncIterator[RemoteProcess]:
+        """Start a command for the operator; with ``size``, in a terminal of that size. Raises WireError."""
+        # Servers lack the descriptions of many newer terminals, which all understand this one's sequences.
+        terminal = {"request_pty": "force", "term_type": "xterm-256color", "term_size": tuple(size)} if size else {}
+        try:
+            process = await self._connection.create_process(self._shell_command(argv), encoding=None, **terminal)
+            with contextlib.closing(process):
+                yield RemoteProcess(self._host, process)
+        except (asyncssh.Error, ConnectionResetError) as error:
             raise WireError(f"{self._host}: connection lost: {error}") from error
 
     async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
@@ -348,8 +385,8 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
     return await asyncssh.connect(
         **(_restrict_to_allowed_keys(address, options) if address.allowed_keys else options),
         sock=sock,
-        # Ignore the proxy and terminal options of ~/.ssh/config: the socket is connected, and no session is
-        # interactive.
+        # Ignore the proxy and terminal options of ~/.ssh/config: the socket is connected, and only `SshWire.start`
+        # wants a terminal.
         tunnel=None,
         request_pty=False,
         # Do not forward the operator's SSH agent, X11 display, environment variables or Kerberos ticket to a server.

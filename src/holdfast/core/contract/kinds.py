@@ -52,6 +52,15 @@ class LockTerms(Terms):
 
 
 @dataclass(frozen=True, slots=True)
+class ClientProgram:
+    """An engine's own client for people. ``argv`` may contain ``{user}``, ``{port}`` and ``{ca_file}``."""
+
+    package: str
+    password_variable: str
+    argv: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class CacheTerms(Terms):
     """A cache with one primary. ``secret``: the name of the secret with the password.
 
@@ -69,6 +78,7 @@ class CacheTerms(Terms):
     checks: tuple[tuple[str, str], ...]
     has_plain_clients: bool = False
     default_port: int = 0
+    client: ClientProgram | None = None
 
 
 class CacheShardTerms(Terms):

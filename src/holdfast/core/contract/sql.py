@@ -11,7 +11,7 @@ from typing import ClassVar, Literal, LiteralString
 from holdfast.common.stored_keys import stored_keys
 from holdfast.core.contract.hooks.dumps import Dumps
 from holdfast.core.contract.hooks.live_import import Following
-from holdfast.core.contract.kinds import Terms
+from holdfast.core.contract.kinds import ClientProgram, Terms
 
 
 def database_account(application: str) -> str:
@@ -136,6 +136,7 @@ class SqlTerms(Terms):
       that account; after a trial import it also removes the database.
     - ``migrations``: the program that runs migrations; None if the database cannot record which release ran them.
     - ``client_program``: the path of the command-line client in ``migrations.client_package``, for poolers.
+    - ``client``: the client that `holdfast app db` opens.
     - ``default_port``: the port that clients use if none is specified.
     - ``max_sessions``: the limit on concurrent sessions per server.
     - ``all_write``: whether every server takes writes. Several servers may then pass the ``leader`` check, and each
@@ -161,6 +162,7 @@ class SqlTerms(Terms):
     import_account: tuple[str, ...] = ()
     migrations: Migrations | None = None
     client_program: str = ""
+    client: ClientProgram | None = None
     default_port: int = 0
     max_sessions: int = 100
     all_write: bool = False

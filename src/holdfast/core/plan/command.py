@@ -23,9 +23,7 @@ def plan(
     save: Annotated[Path | None, typer.Option("--out", help="Save the plan to this file, for a later apply.")] = None,
     diffs: Annotated[
         bool | None,
-        typer.Option(
-            "--diff/--no-diff", help="Show all files with full diffs, or no diffs. Default: shortened diffs."
-        ),
+        typer.Option("--diff/--no-diff", help="Show file diffs in full, or hide them. Default: shortened diffs."),
     ] = None,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="List every change, with full diffs.")] = False,
     exit_code: Annotated[

@@ -18,6 +18,7 @@ from holdfast.core.contract.probes import Output
 from holdfast.core.contract.programs import launcher_file
 from holdfast.core.contract.sql import Migrations, SqlTerms
 from holdfast.core.contract.templates import render
+from holdfast.engines.app.clients import client_packages
 from holdfast.engines.app.environment import environment_variables, rewritten_database_url
 from holdfast.engines.app.spec import (
     AppOptions,
@@ -74,7 +75,7 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
             settings["login_file"] = login_path = f"/etc/holdfast/{app_name(layer)}-migrations.env"
             content = render(__package__, "app.env.j2", variables={"DATABASE_URL": own_url})
             yield File(login_path, content, mode=0o600, sensitive=True)
-        yield Package(migrations.client_package)
+        yield from {Package(migrations.client_package)} - {*client_packages(context)}
         yield launcher_file(program_path(layer, "migrations"), migrations.subcommand)
     yield launcher_file(program, "app before_release")
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")

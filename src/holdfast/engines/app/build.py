@@ -30,6 +30,7 @@ from holdfast.core.contract.sql import database_account
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.background import site_stop_s
 from holdfast.engines.app.before_release import before_release_package_parts, before_release_parts
+from holdfast.engines.app.clients import client_packages
 from holdfast.engines.app.containers import CONTAINER_PACKAGES, PODMAN, as_container_root, podman_files
 from holdfast.engines.app.environment import (
     environment_variables,
@@ -163,6 +164,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Package(name, app_unit(layer), masked=True) for name in _packages(context)),
         # `holdfast app import` copies files with rsync.
         *((Package("rsync"),) if options.kept_folders else ()),
+        *client_packages(context),
         *(_generated_secret(layer, name) for name in options.secrets),
         *(operator_secret(layer.name, name) for name in operator_variable_names(context)),
         application_user(layer),

@@ -97,7 +97,8 @@ def find_kept_release(history: Sequence[str], log: Sequence[LoggedRelease], pref
         return matches.pop()
     problem = "does not identify one release" if matches else "is not a release that is kept"
     kept = ", ".join(folders.values())
-    raise UsageError(f"{prefix!r} {problem}: choose from {kept}. holdfast release list has their details")
+    hint = f"holdfast release list shows those ({kept or 'none yet'}), and --app selects an application"
+    raise UsageError(f"{prefix!r} {problem}: {hint}")
 
 
 def warn_of_newer_schema(log: Sequence[LoggedRelease], name: str) -> Iterator[str]:

@@ -70,7 +70,7 @@ def roll_back_release(
     releases = Releases.beside(file)
     old_history = releases.history_before_rollback(layer)
     log, history = read_release_log(file, layer), releases.history(layer)
-    if target and history:
+    if target:
         history = old_history[: old_history.index(find_kept_release(old_history, log, target)) + 1]
     elif history == old_history:
         history = history[:-1]

@@ -1,1 +1,1 @@
-"""``holdfast app run`` and ``holdfast host exec``: run the operator's commands on servers."""
+"""Run the operator's commands, shells and database clients on servers."""

@@ -1,6 +1,7 @@
-"""The commands ``app run`` and ``host exec``: run a command in an application's environment, or on servers."""
+"""The commands that run a program in an application's environment, or on servers."""
 
 import asyncio
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -8,9 +9,14 @@ import typer
 from holdfast.cli.options import AppOption, FileOption, Format, OutputOption, emit
 from holdfast.cli.terminal import on_interrupt, print_error
 from holdfast.common.errors import Exit
+from holdfast.core.cluster import Cluster
 from holdfast.core.opening import CLUSTER_FILE, cluster_of, open_cluster, open_design, resolve_application
-from holdfast.features.run.steps import find_named_hosts, run_as_application, run_on_each_host
+from holdfast.features.run.clients import open_client
+from holdfast.features.run.session import program_name, run_in_application
+from holdfast.features.run.steps import find_named_hosts, run_on_each_host
 from holdfast.testing.drills.faults.targets import candidate_hosts
+
+_SHELL = ("sh", "-c", "command -v bash > /dev/null && exec bash; exec sh")
 
 
 def app_run(
@@ -20,11 +26,39 @@ def app_run(
 ) -> None:
     """Run a command with an application's files, environment and user, on one of its hosts.
 
-    Holdfast prints the command's output, and exits with the command's exit code.
+    It gets your standard input, or a terminal if you are at one. Holdfast exits with the command's exit code. The
+    command is stopped if the connection breaks.
     """
+    cluster, component, suffix = _open_application(file, app)
+    raise typer.Exit(run_in_application(cluster, component, command, f"app run{suffix} {program_name(command)}"))
+
+
+def app_shell(app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
+    """Open a shell with an application's files, environment and user, as `app run` does for a command."""
+    cluster, component, suffix = _open_application(file, app)
+    raise typer.Exit(run_in_application(cluster, component, _SHELL, f"app shell{suffix}"))
+
+
+def app_db(
+    arguments: Annotated[list[str] | None, typer.Argument(help="Arguments for the client, after --.")] = None,
+    cache: Annotated[str, typer.Option("--cache", help="Open the cache layer of this name instead.")] = "",
+    app: AppOption = "",
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Open psql or mariadb on the application's database, at the current leader and with the application's login.
+
+    The client runs on a server. It reads a script from standard input, and stops at the first error.
+    """
+    cluster, component, suffix = _open_application(file, app)
+    label = f"app db{suffix}" + (f" --cache {cache}" if cache else "")
+    raise typer.Exit(open_client(cluster, component, cache or "database", arguments or (), label))
+
+
+def _open_application(file: Path, app: str) -> tuple[Cluster, str, str]:
+    """Return the cluster, the application's component, and the option that names the application in the history."""
     cluster = open_cluster(file)
-    component = cluster.design.member_name_for(resolve_application(file, cluster.design.spec, app))
-    raise typer.Exit(asyncio.run(run_as_application(cluster, component, tuple(command))))
+    layer = resolve_application(file, cluster.design.spec, app)
+    return cluster, cluster.design.member_name_for(layer), f" --app {app}" if app else ""
 
 
 def host_exec(

@@ -1,4 +1,4 @@
-"""The help of ``app run`` and ``host exec``."""
+"""The help of ``app run``, ``app shell``, ``app db`` and ``host exec``."""
 
 from holdfast.cli.verbs import CHANGE, Verb
 
@@ -6,7 +6,13 @@ VERBS = {
     "app run": Verb(
         CHANGE,
         "Run a command with an application's files, environment and user.",
-        ("holdfast app run -- python manage.py createsuperuser --noinput", "holdfast app run --app shop -- env"),
+        ("holdfast app run -- python manage.py shell", "holdfast app run --app shop -- python - <repair.py"),
+    ),
+    "app shell": Verb(CHANGE, "Open a shell in an application.", ("holdfast app shell",)),
+    "app db": Verb(
+        CHANGE,
+        "Open the client of an application's database or cache.",
+        ("holdfast app db", "holdfast app db <repair.sql", "holdfast app db --cache cache -- dbsize"),
     ),
     "host exec": Verb(
         CHANGE,

@@ -14,7 +14,8 @@ from holdfast.cli.terminal import say, show
 from holdfast.common.errors import UsageError
 from holdfast.config.env_file import NAME_HINT, check_value, parse_env_file
 from holdfast.config.fields import VARIABLE
-from holdfast.config.load import MAX_FILE_BYTES, STDIN
+from holdfast.config.load import STDIN
+from holdfast.config.sources.project_folder import MAX_FILE_BYTES
 from holdfast.core.apply import gate
 from holdfast.core.errors import RunError
 from holdfast.core.opening import CLUSTER_FILE, open_cluster, open_design, resolve_application

@@ -12,6 +12,7 @@ from holdfast.common.errors import UsageError
 from holdfast.core.apply import gate
 from holdfast.core.contract.member import Member
 from holdfast.core.opening import CLUSTER_FILE
+from holdfast.features.run.session import program_name, run_in_application
 from holdfast.features.run.steps import run_as_application
 from holdfast.features.staging import promotion
 from holdfast.features.staging.engine import tasks
@@ -87,9 +88,10 @@ def staging_run(
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Run a command on the copy, as its user and in its environment. Holdfast passes on its output and exit code."""
+    """Run a command on the copy, as its user and in its environment. It works as `app run` does."""
     cluster, layer, _ = open_staging(file, app)
-    raise typer.Exit(asyncio.run(run_as_application(cluster, StagingNames(layer).member, tuple(command))))
+    label = f"{format_command(cluster.design.spec, layer, 'run')} {program_name(command)}"
+    raise typer.Exit(run_in_application(cluster, StagingNames(layer).member, command, label))
 
 
 def staging_promote(

@@ -6,7 +6,7 @@ from dataclasses import replace
 from holdfast.config.spec import ApplicationOptions, Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Offer, Peer
 from holdfast.core.contract.hooks.site_state import STANDBY
-from holdfast.core.contract.kinds import CacheTerms
+from holdfast.core.contract.kinds import CacheTerms, ClientProgram
 from holdfast.core.contract.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
 from holdfast.core.contract.programs import launcher_file
 from holdfast.core.contract.task import Task, until_role_left
@@ -49,12 +49,15 @@ def _cache_terms(spec: Spec, layer: Layer) -> CacheTerms:
     # and so does a primary that has lost all its replicas. After a refusal, QUIT ends the connection at once, so that
     # the check does not wait for its timeout.
     checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
+    has_plain_clients = _has_clients_without_tls(spec, layer)
+    login = () if has_plain_clients else ("--tls", "--cacert", "{ca_file}", "--user", "{user}")
     return CacheTerms(
         scheme="rediss",
         user="app",
         secret=names.secret("app"),
         checks=checks,
-        has_plain_clients=_has_clients_without_tls(spec, layer),
+        has_plain_clients=has_plain_clients,
+        client=ClientProgram("valkey-tools", "REDISCLI_AUTH", ("valkey-cli", "-e", "-p", "{port}", *login)),
         default_port=6379,
     )
 

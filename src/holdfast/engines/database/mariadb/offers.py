@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping
 
 from holdfast.core.contract.hooks.live_import import Following
+from holdfast.core.contract.kinds import ClientProgram
 from holdfast.core.contract.sql import HttpCheck, Migrations, SqlLogin, SqlTerms
 from holdfast.core.contract.templates import render
 from holdfast.engines.database.mariadb.dialect import DIALECT
@@ -50,6 +51,14 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
         dialect=DIALECT,
         relay="galera relay",
         default_port=3306,
+        client=ClientProgram(
+            "mariadb-client",
+            "MYSQL_PWD",
+            (
+                *("mariadb", "--no-defaults", "--host=127.0.0.1", "--port={port}", "--ssl-ca={ca_file}"),
+                *("--user={user}", "--database={user}", "--default-character-set=utf8mb4"),
+            ),
+        ),
         dumps=make_dumps(parameters),
         following=Following(
             "holdfast.engines.database.mariadb.service.following:GaleraFollower",

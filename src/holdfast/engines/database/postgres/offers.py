@@ -9,7 +9,7 @@ from holdfast.core.contract.context import Offer
 from holdfast.core.contract.hooks.alerts import Alert
 from holdfast.core.contract.hooks.live_import import Following
 from holdfast.core.contract.hooks.monitoring import MetricsTerms
-from holdfast.core.contract.kinds import Terms
+from holdfast.core.contract.kinds import ClientProgram, Terms
 from holdfast.core.contract.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
 from holdfast.core.contract.templates import render
 from holdfast.engines.database.postgres.database_settings import CODE_POINT_ORDER
@@ -48,6 +48,16 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         dialect=DIALECT,
         client_program=f"{names.bin_dir}/psql",
         default_port=5432,
+        client=ClientProgram(
+            f"postgresql-client-{names.version}",
+            "PGPASSWORD",
+            (
+                "psql",
+                "--dbname=postgresql://{user}@127.0.0.1:{port}/{user}?sslmode=verify-full&sslrootcert={ca_file}",
+                # Otherwise a piped script would go on after an error, and end with exit code 0.
+                "--set=ON_ERROR_STOP=1",
+            ),
+        ),
         relay="postgres relay",
         dumps=CODE_POINT_DUMPS if options.collation == CODE_POINT_ORDER else DUMPS,
         dump_command=dump_command(names),
