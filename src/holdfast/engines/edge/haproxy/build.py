@@ -257,19 +257,19 @@ def _certificate_file(host: Host) -> File:
     return _tls_file("host.pem", pem, is_secret=True)
 
 
+def _leader_connect_ms(spec: Spec) -> int:
+    return CROSS_SITE_CONNECT_MS if spec.sites else CONNECT_TIMEOUT_MS
+
+
 def _render_sessions_lua(context: Context) -> str:
-    connect_ms = CROSS_SITE_CONNECT_MS if context.spec.sites else CONNECT_TIMEOUT_MS
-    # When a server goes down, close its sessions only after all pending attempts to connect to it have timed out.
-    close_delay_ms = connect_ms + 50
     # The checks of servers other than the leader are normally paused. They resume for just long enough to run once.
-    check_window_ms = connect_ms + 10
+    check_window_ms = _leader_connect_ms(context.spec) + 10
     databases = list(routed_databases(context))
     shared_farms = [f"sql_replicas{database.suffix}" for database in databases]
     shared_farms += [f"sql_leader{database.suffix}" for database in databases if database.terms.all_write]
     return _render(
         context,
         "sessions.lua.j2",
-        close_delay_ms=close_delay_ms,
         check_window_ms=check_window_ms,
         shared_farms=shared_farms,
         has_pooler=any(database.has_pooler for database in databases),
@@ -289,6 +289,8 @@ def _render(context: Context, template: str, **values: object) -> str:
         sockets=web.SOCKETS,
         check_s=CHECK_TIMEOUT_S,
         wait_ms=LEADER_WAIT_MS,
+        # When a server goes down, close its sessions only after all pending attempts to connect to it have timed out.
+        close_delay_ms=_leader_connect_ms(context.spec) + 50,
         quoted=_quote_for_haproxy,
         **values,
     )
@@ -302,6 +304,7 @@ def _servers_lua_file(context: Context) -> File:
         drained_dir=web.CHROOT_DRAINED_DIR,
         releases_dir=web.CHROOT_RELEASES_DIR,
         edges=edges,
+        has_leaders=bool(context.spec.of_kind("database") or _caches(context.spec)),
     )
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 

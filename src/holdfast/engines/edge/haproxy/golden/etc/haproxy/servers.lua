@@ -2,22 +2,98 @@
 -- Handling of application servers that HAProxy's configuration cannot express. Times are in milliseconds.
 local EDGES, HEALTH_PORT = { "10.77.0.11", "10.77.0.12", "10.77.0.13", }, 7902
 
--- Idle edge hosts check rarely, so they are notified when the health of a local application changes.
-local function notify_edge(address)
+local function now_ms()
+  local now = core.now()
+  return now.sec * 1000 + now.usec // 1000
+end
+
+local function notify_edge(address, path)
   local link = core.tcp()
   link:settimeout(1)
   if link:connect(address, HEALTH_PORT) then
-    link:send("GET /changed HTTP/1.0\r\n\r\n")
+    link:send("GET " .. path .. " HTTP/1.0\r\n\r\n")
     link:receive()
   end
   link:close()
 end
 
+local function notify_edges(path)
+  for _, address in ipairs(EDGES) do
+    core.register_task(notify_edge, address, path)
+  end
+end
+
+-- Idle edge hosts check rarely, so they are notified when the health of a local application changes.
 core.event_sub({ "SERVER_STATE" }, function(_, server)
   if server.proxy_name:find("^here_") or server.proxy_name:find("^hang_") then
-    for _, address in ipairs(EDGES) do
-      core.register_task(notify_edge, address)
+    notify_edges("/changed")
+  end
+end)
+
+-- Applications fail around a change of leader, so the edge hosts are told of it: "pending" every ANNOUNCE_MS while a
+-- backend has no steady leader, for PENDING_LIMIT_MS at most, and "over" as soon as it has one.
+local ANNOUNCE_MS, PENDING_LIMIT_MS, STEP_MS = 250, 10000, 25
+-- sessions.lua closes the sessions of a former leader after CLOSE_MS, and sorts out the followers within START_MS.
+local CLOSE_MS, START_MS = 300, 2000
+local known_leaders, is_followed, started_ms = {}, {}, 0
+
+-- Returns the names of the servers that lead, and whether one that is still in use has failed its last check.
+local function find_leaders(farm)
+  local names, is_failing = {}, false
+  for name, server in pairs(core.backends[farm].servers) do
+    local stats = server:get_stats()
+    -- A late answer means busy, and repeats would add to the load.
+    if stats.status == "UP" or stats.status:find("^UP") and (stats.check_status or ""):find("L[67]TOUT") then
+      names[#names + 1] = name
+    elseif stats.status:find("^UP") then
+      is_failing = true
     end
+  end
+  table.sort(names)
+  return table.concat(names, " "), is_failing
+end
+
+core.register_task(function()
+  started_ms = now_ms()
+  for farm in pairs(core.backends) do
+    if farm:find("^sql_leader") or farm:find("^cache_primary") then
+      known_leaders[farm] = find_leaders(farm)
+    end
+  end
+end)
+
+local function follow_change(farm)
+  local began_ms, announced_ms, steady_from_ms = now_ms(), 0, 0
+  while now_ms() - began_ms < PENDING_LIMIT_MS do
+    local leaders, is_failing = find_leaders(farm)
+    known_leaders[farm] = leaders
+    if is_failing then
+      steady_from_ms = now_ms() + CLOSE_MS
+    elseif leaders ~= "" and now_ms() >= steady_from_ms then
+      notify_edges("/leader/over/" .. farm)
+      break
+    end
+    if now_ms() - announced_ms >= ANNOUNCE_MS then
+      announced_ms = now_ms()
+      notify_edges("/leader/pending/" .. farm)
+    end
+    core.msleep(STEP_MS)
+  end
+  is_followed[farm] = false
+end
+
+core.event_sub({ "SERVER_CHECK", "SERVER_STATE" }, function(_, server)
+  local farm = server.proxy_name
+  if is_followed[farm] or not known_leaders[farm] then
+    return
+  end
+  local before, leaders = known_leaders[farm], find_leaders(farm)
+  known_leaders[farm] = leaders
+  -- After a start or a reload all servers count as leaders. It is no change when some of them drop out.
+  local is_starting = now_ms() - started_ms < START_MS and leaders ~= "" and before ~= ""
+  if leaders ~= before and not is_starting then
+    is_followed[farm] = true
+    core.register_task(follow_change, farm)
   end
 end)
 
@@ -45,11 +121,6 @@ core.register_init(function()
     end
   end
 end)
-
-local function now_ms()
-  local now = core.now()
-  return now.sec * 1000 + now.usec // 1000
-end
 
 local function file_exists(path)
   local file = io.open(path)
@@ -134,6 +205,8 @@ core.register_action("find_other_release", { "http-res" }, function(txn)
   for _, entry in ipairs(servers) do
     local is_in_use = not (entry.out or hosts[entry.host].is_down or entry.name:find(":backup$"))
     if entry.application == application and is_in_use and release_of(entry.name) ~= release then
+      local kind = txn:get_var("txn.kind")
+      txn:set_var("txn.instead", (kind == "code" or kind == "unsaid") and "@other_release_or_kept" or "@other_release")
       txn:set_var("txn.other_host", entry.host)
     end
   end
@@ -149,5 +222,114 @@ core.register_task(function()
   while true do
     wake(CHECK_WINDOW_MS)
     core.msleep(REST_MS)
+  end
+end)
+
+-- Around a change of leader, a GET or HEAD that fails is repeated. The edge sends it again; this decides whether and when.
+-- Idle connections to the former leader fail only at their next use, so repeats go on for AFTERMATH_MS. Programs that
+-- exit on a lost connection are expected back within RESTART_MS.
+local AFTERMATH_MS, RESTART_MS = 30000, 10000
+-- The pause before each repeat. After a crash it lasts until the health checks have noticed.
+local PAUSES_MS, CRASH_PAUSE_MS = { 0, 50, 100, 200, 400, 800 }, 500
+-- The request itself may be what crashes servers. A slow one is repeated only once.
+local MAX_CRASHES, MAX_AGE_S = 3, 15
+-- An application has only so many lost connections. If more repeats than this fail, it is broken.
+local MAX_FAILED_REPEATS = 100
+-- An application may see a change before the checks do, so a failure waits NOTICE_MS for the news. Once that was in vain
+-- for MAX_UNEXPLAINED failures, the others pass at once until PERIOD_MS is over.
+local NOTICE_MS, MAX_UNEXPLAINED, PERIOD_MS = 500, 3, 10000
+local PENDING_MS, WAIT_STEP_MS = 600, 25
+-- The edge may have a copy of these.
+local ASSETS = { code = true, picture = true, unsaid = true }
+
+-- By router and backend.
+local pending_until_ms = {}
+local over_ms = -AFTERMATH_MS
+-- By application.
+local failed_repeats, unexplained = {}, {}
+
+local function is_pending()
+  local now = now_ms()
+  for _, until_ms in pairs(pending_until_ms) do
+    if now < until_ms then
+      return true
+    end
+  end
+  return false
+end
+
+local function is_changing(aftermath_ms)
+  return now_ms() - over_ms < aftermath_ms or is_pending()
+end
+
+core.register_action("note_leader_change", { "http-req" }, function(txn)
+  local phase, farm = txn.sf:path():match("^/leader/(%a+)/(.*)")
+  local key = txn.sf:src() .. farm
+  if phase == "pending" then
+    pending_until_ms[key] = now_ms() + PENDING_MS
+    return
+  end
+  -- Each router reports the same change.
+  if now_ms() - over_ms > RESTART_MS then
+    failed_repeats = {}
+  end
+  pending_until_ms[key], over_ms = nil, now_ms()
+end)
+
+-- The kind of backend for an application whose servers all fail their checks.
+core.register_fetches("last_resort", function()
+  return is_changing(RESTART_MS) and "restarting" or "untested"
+end)
+
+local function is_explained(application)
+  local began_ms, period = now_ms(), unexplained[application]
+  if not period or began_ms - period.began_ms > PERIOD_MS then
+    period = { began_ms = began_ms, count = 0 }
+    unexplained[application] = period
+  end
+  while not is_changing(AFTERMATH_MS) do
+    if period.count >= MAX_UNEXPLAINED or now_ms() - began_ms >= NOTICE_MS then
+      period.count = period.count + 1
+      return false
+    end
+    core.msleep(WAIT_STEP_MS)
+  end
+  return true
+end
+
+-- Waits until a request can be repeated, and returns whether it may be. `failures` is as the edge's $failures.
+local function wait_for_repeat(txn, failures)
+  local application, began_ms = txn:get_var("txn.application"), now_ms()
+  local _, crashes = failures:gsub("c", "")
+  local age_s = tonumber((txn:get_var("txn.failures") or ""):match(" (.+)") or 0)
+  if #failures > #PAUSES_MS or crashes > MAX_CRASHES or age_s > MAX_AGE_S or not is_explained(application) then
+    return false
+  end
+  -- The first repeat after a crash is sent at once, at any time. It may well find the other servers crashed too.
+  if #failures > 1 and failures ~= "cc" then
+    failed_repeats[application] = (failed_repeats[application] or 0) + 1
+  end
+  local pause_ms = failures:find("c$") and CRASH_PAUSE_MS or PAUSES_MS[#failures]
+  while now_ms() - began_ms < pause_ms or is_pending() and now_ms() - began_ms < RESTART_MS do
+    core.msleep(WAIT_STEP_MS)
+  end
+  return is_changing(AFTERMATH_MS) and (failed_repeats[application] or 0) <= MAX_FAILED_REPEATS
+end
+
+-- The response waits meanwhile, so that the client gets it if there is no repeat.
+core.register_action("judge_error", { "http-res" }, function(txn)
+  local failures = (txn:get_var("txn.failures") or ""):match("^%a*") .. "e"
+  if wait_for_repeat(txn, failures) then
+    -- One server runs out of lost connections sooner than all of them. The last repeats may go anywhere.
+    local host = txn.sf:srv_name():gsub(":backup$", ""):match("[^.]+$")
+    txn:set_var("txn.instead", ASSETS[txn:get_var("txn.kind")] and "@after_error_or_kept" or "@after_error")
+    txn:set_var("txn.other_host", #failures < #PAUSES_MS - 1 and host or "-")
+  end
+end)
+
+core.register_action("judge_repeat", { "http-req" }, function(txn)
+  local failures = txn:get_var("txn.failures"):match("^%a+c ")
+  if failures and not wait_for_repeat(txn, failures:sub(1, -2)) then
+    txn:set_var("txn.instead", ASSETS[txn:get_var("txn.kind")] and "@last_copy" or "@failed")
   end
 end)
