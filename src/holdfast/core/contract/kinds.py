@@ -153,6 +153,7 @@ class HttpTerms(Terms):
     - ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
     - ``is_single``: whether only one of its hosts listens at a time. The others refuse connections.
     - ``is_cgi``: whether it gets headers as CGI variables, whose names do not tell ``_`` from ``-``.
+    - ``is_sticky``: whether each visitor stays with one server.
     """
 
     kind: ClassVar[str] = "http"
@@ -164,6 +165,7 @@ class HttpTerms(Terms):
     page_cache_s: int = 0
     is_single: bool = False
     is_cgi: bool = False
+    is_sticky: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -115,6 +115,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         options.page_cache_s,
         options.single,
         is_cgi=bool(options.php),
+        is_sticky=options.sticky and not options.single,
     )
     service_terms = ServiceTerms(options.health, options.single)
     # The port is unauthenticated: the application trusts the edge's X-Forwarded-* headers, whoever sends them.

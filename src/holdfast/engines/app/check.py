@@ -207,6 +207,8 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse domains and paths that do not lead to exactly one application."""
     options = AppOptions.of(layer)
     if options.clients:
+        if options.sticky:
+            yield "sticky", "an internal service has no visitors", "remove `sticky`, or use `single: true`"
         return
     other_apps = [other for other in spec.of_kind("app") if other != layer and not AppOptions.of(other).clients]
     if not options.domains and (other_apps or options.path):

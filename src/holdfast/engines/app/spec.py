@@ -185,6 +185,11 @@ class AppOptions(ResourceOptions):
         description="How many seconds the edge caches pages for visitors without cookies, such as 10. The edge "
         "also serves these pages during an outage. The application does not see these visitors' addresses.",
     )
+    sticky: bool = Field(
+        default=False,
+        description="Keeps each visitor on one server for as long as that is healthy. Socket.IO needs this, and so "
+        "do sessions in memory. A release or a failure still moves visitors.",
+    )
     environment: dict[ImageVariable, Text] = Field(
         default_factory=dict,
         description="Extra environment variables. Numbers and booleans are passed as written. A reference such as "

@@ -18,6 +18,8 @@ REMOVED_HEADERS = (
 )
 # No other spelling of these may reach an application.
 RESERVED_HEADERS = (*REPLACED_HEADERS, *REMOVED_HEADERS, "Content-Length", "Transfer-Encoding")
+# The cookie that names a visitor's server is this prefix followed by the application's name.
+STICKY_COOKIE = "holdfast-server-"
 
 
 def look_alikes(name: str) -> list[str]:

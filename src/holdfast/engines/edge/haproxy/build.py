@@ -31,7 +31,7 @@ from holdfast.core.contract.templates import render
 from holdfast.core.contract.thresholds import sessions_per_host
 from holdfast.engines.edge.haproxy import modes, relays, services, web
 from holdfast.engines.edge.haproxy.alerts import ALERTS, CHARTS, RECORDS
-from holdfast.engines.edge.headers import HEADER_SPELLINGS, RESERVED_HEADERS
+from holdfast.engines.edge.headers import HEADER_SPELLINGS, RESERVED_HEADERS, STICKY_COOKIE
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # The default database and the default cache are the layers named `database` and `cache`. They get the ports above.
@@ -355,6 +355,7 @@ def _render_web_configuration(context: Context) -> str:
         web_port=web.WEB_PORT,
         applications=web.applications(context),
         hosts=hosts,
+        sticky_cookie=STICKY_COOKIE,
         old_sites=modes.old_sites(context),
     )
 

@@ -42,7 +42,7 @@ class Application:
     - ``local_server``: its server on this host, or None.
     - ``tls_port``: the port that leads to each of its servers through TLS; 0 if requests are not encrypted.
     - ``is_single``: whether only one of its servers runs at a time.
-    - ``is_cgi``: see `HttpTerms`.
+    - ``is_cgi``, ``is_sticky``: see `HttpTerms`.
     """
 
     name: str
@@ -54,6 +54,7 @@ class Application:
     tls_port: int
     is_single: bool
     is_cgi: bool
+    is_sticky: bool
 
 
 def place(spec: Spec) -> tuple[str, ...]:
@@ -110,7 +111,16 @@ def _application(context: Context, app: str, servers: dict[str, Binding[HttpTerm
     is_tcp = terms.health == TCP_HEALTH
     health, health_host = escape_marks(ANY_ANSWER_PATH if is_tcp else terms.health), escape_marks(terms.health_host)
     return Application(
-        app, health, health_host, is_tcp, servers, local_server, tls_port, terms.is_single, terms.is_cgi
+        app,
+        health,
+        health_host,
+        is_tcp,
+        servers,
+        local_server,
+        tls_port,
+        terms.is_single,
+        terms.is_cgi,
+        terms.is_sticky,
     )
 
 
