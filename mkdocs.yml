@@ -64,6 +64,7 @@ nav:
           - Releases and rollbacks: how-to/releases.md
           - One host at a time: how-to/single.md
           - PHP and WordPress: how-to/php.md
+          - Static sites: how-to/static.md
           - Container images: how-to/containers.md
           - Debian packages: how-to/packages.md
           - From a Compose file: how-to/compose.md

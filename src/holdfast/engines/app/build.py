@@ -63,6 +63,7 @@ from holdfast.engines.app.spec import (
     web_unit,
     working_dir,
 )
+from holdfast.engines.app.static import static_command, static_parts
 from holdfast.engines.app.units import (
     UnitRole,
     memory_limit_parts,
@@ -182,6 +183,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *sqlite_parts(context.spec, layer),
         *mount_program_parts(context),
         *php_parts(context),
+        *static_parts(context),
         *_release_parts(context),
         *_web_unit_parts(context),
         *worker_parts(context),
@@ -205,6 +207,14 @@ def _environment_file_part(context: Context, *, is_web_server: bool = False) -> 
     return File.private(path, text, "root", app_unit(context.layer), Effect.RESTART)
 
 
+def _web_command(layer: Layer) -> str:
+    """Return the command of an application's web server; "" for the one that its image names."""
+    options = AppOptions.of(layer)
+    if options.command or options.image:
+        return options.command
+    return static_command(layer) if options.static else program_path(layer, "php")
+
+
 def _web_unit_parts(context: Context) -> Iterator[Part]:
     """Yield the web server's unit, with the checks that must pass before it is restarted."""
     layer, options = context.layer, AppOptions.of(context.layer)
@@ -212,7 +222,7 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     # A web server may exit while its database is down. It is restarted after a short delay, as visitors are waiting.
     stop_times_s = options.stop_s, site_stop_s(options.stop_within)
     role = UnitRole(f"{title} (by Holdfast)", *stop_times_s, max_restart_delay="2s", is_web_server=True)
-    command = options.command or ("" if options.image else program_path(layer, "php"))
+    command = _web_command(layer)
     if options.single:
         instance_role = replace(role, part_of=single_target_name(layer), is_single=True)
         instance_text = render_app_unit(context, web_unit(layer), command, instance_role)

@@ -21,10 +21,10 @@ from holdfast.engines.app.volumes import check_volumes
 from holdfast.engines.app.writable import check_writable_paths, folders_in_code
 
 # Options that apply only to an application with a source directory.
-SOURCE_OPTIONS = ("build", "build_packages", "build_secrets", "requirements")
+SOURCE_OPTIONS = ("build", "build_packages", "build_secrets", "requirements", "static")
 
 # Options that do not apply to a container image.
-NON_IMAGE_OPTIONS = ("build", "build_packages", "requirements", "packages", "php")
+NON_IMAGE_OPTIONS = ("build", "build_packages", "requirements", "packages", "php", "static")
 
 # Options that apply only to an image that is built here.
 DOCKERFILE_OPTIONS = ("build_context", "build_target", "build_args")
@@ -43,6 +43,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for check_options in (
         _check_code_source,
         _check_dockerfile_options,
+        _check_static,
         check_network,
         _check_environment,
         _check_database,
@@ -129,8 +130,16 @@ def _check_code_source(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         yield "php", f"{quote_input(options.php)} is not a folder in the source", hint
     elif options.php and options.command:
         yield "php", "both `php` and `command` are given", "keep only one"
-    elif not options.command and not options.php:
+    elif not (options.command or options.php or options.static):
         yield "", "`command` is missing", f"for example: command: {options.package or 'python3 -m shop'}"
+
+
+def _check_static(_spec: Spec, layer: Layer) -> Iterator[OptionError]:
+    options = AppOptions.of(layer)
+    if options.fallback and not options.static:
+        yield "fallback", "only a static site has a fallback", "name its folder under `static`, or remove `fallback`"
+    if options.static and (other := "command" if options.command else "php" if options.php else ""):
+        yield "static", f"both `static` and `{other}` are given", "keep only one"
 
 
 def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:

@@ -9,6 +9,7 @@ from pydantic import (
     ValidationInfo,
     ValidatorFunctionWrapHandler,
     field_validator,
+    model_validator,
 )
 
 from holdfast.common.domains import requestable_names
@@ -22,6 +23,7 @@ from holdfast.config.fields import (
     ImageVariable,
     PackageName,
     ShellCommand,
+    SubFolder,
     Text,
     Variable,
     check_url_path,
@@ -33,7 +35,7 @@ from holdfast.config.fields import (
 from holdfast.config.options.folders import first_container_id, shared_folder_paths, volume_folders
 from holdfast.config.options.ports import APP_SLOTS, FIRST_APP_PORT
 from holdfast.config.options.volumes import IDS_PER_APP
-from holdfast.config.spec import Host, Layer, ShardedOptions, Spec
+from holdfast.config.spec import NO_CACHE, Host, Layer, ShardedOptions, Spec
 from holdfast.core.contract.programs import LIBRARY
 from holdfast.core.contract.services import TCP_HEALTH, ServiceOptions
 from holdfast.engines.app.background import JOB_STOP_S, Job, Worker, WorkerName, site_stop_s
@@ -153,6 +155,16 @@ class AppOptions(ResourceOptions):
         default="",
         description="Document root of a PHP site, such as `public`, or `.` for the whole source. It replaces "
         "`command`. With `package`, it is an absolute path (/usr/share/wordpress).",
+    )
+    static: SubFolder = Field(
+        default="",
+        description="Folder of a static site after its build, such as `dist`, or `.` for the whole source. It "
+        "replaces `command`. Such a site has no database and no cache, unless you name one.",
+    )
+    fallback: SubFolder = Field(
+        default="",
+        description="For a single-page application: the file in `static` that is served for pages without a file of "
+        "their own, such as index.html.",
     )
     settings: dict[ImagePath, str] = Field(
         default_factory=dict,
@@ -297,6 +309,12 @@ class AppOptions(ResourceOptions):
             # The validator expects a program as the first word, so give it a placeholder.
             return validate(f"entrypoint {text}").removeprefix("entrypoint ")
         return validate(text)
+
+    @model_validator(mode="after")
+    def _default_to_no_data(self) -> Self:
+        if not self.static:
+            return self
+        return self.model_copy(update={"database": self.database or NO_DATABASE, "cache": self.cache or NO_CACHE})
 
     @property
     def has_dockerfile(self) -> bool:

@@ -47,6 +47,7 @@ from holdfast.engines.app.spec import (
     program_path,
     working_dir,
 )
+from holdfast.engines.app.static import static_command
 from holdfast.engines.app.units import SANDBOX
 from holdfast.engines.app.workers import workers_by_unit
 from holdfast.engines.app.writable import folders_in_code
@@ -135,6 +136,14 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
         cache=NO_CACHE,
         mail="catch",
     )
+    if production_options.static:
+        site = {
+            "command": f"{names.program_path('serve')} {static_command(layer)}",
+            "static": f"{working_dir(production)}/{production_options.static}",
+            "fallback": production_options.fallback,
+            "path": production_options.path,
+        }
+        options = options.model_copy(update=site)
     return replace(layer, options=options)
 
 
