@@ -73,6 +73,7 @@ nav:
           - Move a running site in: how-to/move-live.md
           - Import a PostgreSQL database: how-to/move-in-postgres.md
           - Certificates: how-to/certificates.md
+          - Redirects, passwords and headers: how-to/edge-rules.md
           - Mail: how-to/mail.md
           - PostgreSQL: how-to/postgresql.md
           - Pooling: how-to/pooling.md

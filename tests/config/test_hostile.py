@@ -49,6 +49,8 @@ HOSTILE = st.lists(st.sampled_from(SIGNS), min_size=1, max_size=6).map("".join) 
 Path = tuple[str, ...]
 # What a key is called where the file gives the name: IT, but for these.
 KEYS = {"hosts": "a", "parameters": "application_name", "check": "question"}
+# A harmless value for each kind of rule at the edge.
+RULES = {"redirects": "a.example", "passwords": "a", "allow": "192.0.2.1", "headers": "a"}
 
 
 def texts(found: Any, node: Any, path: Path) -> Iterator[Path]:
@@ -128,7 +130,7 @@ def arrived(path: Path, design: Design) -> Any:
     """What became of the text on the server, for the places that take any text; None for others."""
     found = files(design)
     match path[-1]:
-        case "IT":
+        case "IT" if "edge" not in path:
             return environment(found["/etc/holdfast/app.env"])["IT"]
         case "command":
             return started(found["/etc/systemd/system/app.service"])[1:]
@@ -187,8 +189,12 @@ def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str
     if path[-1] == "command":
         wanted = ["/bin/bash", "-c", text.strip()] if needs_shell(text.strip()) else shlex.split(text)
     assert arrived(path, design) in (None, wanted)
+    if path[1:2] == ("edge",) and path[2] in RULES:
+        # A rule has lines of its own, and a password file is named after its text.
+        harmless = designed(written(path, RULES[path[2]]))
+        assert list(shape(design).values()) == list(shape(harmless).values())
     # A name of its own brings an application a way in.
-    if (
+    elif (
         path[:1] in (("layers",), ("hosts",))
         and "domains" not in path
         and path[-1] not in ("durability", "vip", "plain_http", "certificate", "heartbeat")

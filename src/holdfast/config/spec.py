@@ -354,8 +354,9 @@ class Spec:
 
     @property
     def domains(self) -> tuple[str, ...]:
-        """The domains of all applications and of their staging copies, sorted."""
+        """The domains of all applications, of their staging copies and of the edge's redirects, sorted."""
         names = {name for layer in self.of_kind("app") for name in ApplicationOptions.of(layer).domains}
+        names.update(self.edge.own_domains)
         return tuple(sorted(names | {staging.domain for staging in self.stagings.values()}))
 
 

@@ -46,9 +46,9 @@ def list_named_files(spec: Spec, components: Mapping[str, Component]) -> set[str
 def _split_option_key(key: str) -> list[str | int]:
     """Split the key of a nested option, such as "to.0.s3.ca", into mapping keys and list indexes.
 
-    A key that ends with a file's path, such as "settings.config/app.ini", is split only at its first dot.
+    A key that ends with a path or a domain, such as "settings.config/app.ini", is split only at its first dot.
     """
-    steps = key.split(".", maxsplit=1) if "/" in key else key.split(".")
+    steps = key.split(".", maxsplit=1) if "/" in key or key.startswith("passwords.") else key.split(".")
     return [int(step) if step.isdigit() else step for step in steps]
 
 

@@ -52,6 +52,11 @@ class SharedEdgeOptions(Section):
         return self.vip or ""
 
     @property
+    def own_domains(self) -> tuple[str, ...]:
+        """The domains for which the edge itself answers requests."""
+        return ()
+
+    @property
     def is_behind_balancer(self) -> bool:
         """Whether the edge is behind a load balancer."""
         return False

@@ -41,9 +41,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     if options.static and not (options.build or (uses_npm and '"build"' in tree.read("package.json"))):
         page = posixpath.normpath(posixpath.join(options.static, options.fallback or "index.html"))
         if not tree.may_have(page):
-            remedy = (
-                f"name the site's folder, add a `build`, or if git ignores it, `include: [/{options.static}]`"
-            )
+            remedy = f"name the site's folder, add a `build`, or if git ignores it, `include: [/{options.static}]`"
             yield Finding(f"{quote_input(options.source)} has no file {page}", f"{location}.static", remedy)
     if not (options.build or options.image or "package.json" in tree.names):
         commands = commands_by_option(options) | {"before_release": options.before_release}

@@ -43,7 +43,7 @@ from holdfast.core.contract.thresholds import (
     UPLOADS_REFUSED_PERCENT,
 )
 from holdfast.engines.edge.headers import REMOVED_HEADERS, RESERVED_HEADERS, STICKY_COOKIE, look_alikes
-from holdfast.engines.edge.nginx import listeners
+from holdfast.engines.edge.nginx import listeners, rules
 from holdfast.engines.edge.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.engines.edge.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
@@ -185,6 +185,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _file_with_reload(CLUSTER_CA, value_mark("pki/ca.crt")),
         Directory(FOLDER),
         *map(_build_staging_password, context.bindings_of(StagingTerms)),
+        *_build_password_files(options),
         *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
         _file_with_reload(CONFIG, _render("nginx.conf.j2", **_template_values(context, options))),
         _file_with_reload(
@@ -215,6 +216,13 @@ def _build_staging_password(staging: Binding[StagingTerms]) -> File:
     """
     line = f"{VISITOR_USER}:{{PLAIN}}{value_mark(staging.offer.terms.secret)}\n"
     return File(f"{HTPASSWD_PREFIX}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
+
+
+def _build_password_files(options: NginxOptions) -> Iterator[Part]:
+    for name in sorted(set(options.passwords.values())):
+        path = rules.password_path(name)
+        secret = Secret(f"edge/{path.rpartition('/')[2]}", file=name)
+        yield from (secret, File(path, value_mark(secret.name), group=USER, mode=0o640, sensitive=True))
 
 
 def _build_upload_limit() -> tuple[Part, ...]:
@@ -290,7 +298,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "asset_cache": ASSET_CACHE,
         "page_cache": PAGE_CACHE,
         "kept_days": KEPT_DAYS,
-        "names": sorted({domain for terms in terms_by_app.values() for domain in terms.domains}),
+        "names": sorted({*chain(*(terms.domains for terms in terms_by_app.values())), *options.own_domains}),
         "rejects_unknown_names": not default_app and not options.http_proxies,
         "site_listeners": listeners.site_listeners(options),
         "unknown_name_listeners": listeners.unknown_name_listeners(options),
@@ -302,6 +310,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "relay": relay_of(context),
         "worker_shutdown_s": WORKER_SHUTDOWN_S,
         **_certificate_values(context),
+        **rules.template_values(context.spec, options),
     }
 
 

@@ -1,11 +1,13 @@
-"""List and validate the files that the user supplies: the certificate and keys."""
+"""List and validate the files that the user supplies: the certificate, keys and password files."""
 
 from collections.abc import Mapping
 from datetime import datetime
+from itertools import chain
 
 from holdfast.common.finding import Finding
 from holdfast.config.options import key_files
 from holdfast.config.spec import Layer, Problem, Spec
+from holdfast.engines.edge.nginx.rules import check_password_file
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
 
 
@@ -14,7 +16,8 @@ def user_files(layer: Layer) -> Mapping[str, str]:
     options = NginxOptions.of(layer)
     tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
     sections = {"announce": options.announce, "acme_dns": options.acme_dns}
-    return tls_files | {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
+    keys = {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
+    return tls_files | keys | {f"passwords.{place}": path for place, path in options.passwords.items()}
 
 
 def check_user_files(
@@ -33,9 +36,13 @@ def check_user_files(
     elif announce:
         key_formats["announce.key"] = key_files.TOKEN if announce.provider else key_files.ANY
     key_problems = key_files.find_malformed_files(layer, texts, key_formats)
+    password_problems = (
+        check_password_file(layer, place, texts[f"passwords.{place}"]) for place in options.passwords
+    )
+    problems = (*key_problems, *chain(*password_problems))
     if "certificate" not in texts:
-        return key_problems
+        return problems
     # `tls` is imported only when needed, because the cryptography library takes 100 ms to load.
     from holdfast.engines.edge.nginx.tls import check_certificate
 
-    return (*key_problems, *check_certificate(texts, layer, certificate_names(spec, layer), now))
+    return (*problems, *check_certificate(texts, layer, certificate_names(spec, layer), now))

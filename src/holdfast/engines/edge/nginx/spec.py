@@ -10,10 +10,12 @@ from holdfast.common.domains import covers, is_wildcard
 from holdfast.common.finding import Finding
 from holdfast.config.fields import Domain, Network, UrlPath
 from holdfast.config.options.floating_address import find_vip_error
-from holdfast.config.spec import EdgeOptions, Layer, Problem, Spec
+from holdfast.config.spec import ApplicationOptions, EdgeOptions, Layer, Problem, Spec
 from holdfast.config.validation.command_checks import script_findings
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
+from holdfast.engines.edge.nginx.places import Place, RuleOptions
+from holdfast.engines.edge.nginx.rules import check_rules, find_open_names
 
 # How soon an external load balancer stops using a dead host, given the health check in docs/how-to/real-servers.md.
 # This value is assumed, not measured.
@@ -26,7 +28,7 @@ _PLACEHOLDER_COMMANDS = ("true", "false", ":", "exit 0", "exit 1")
 PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
 
 
-class NginxOptions(EdgeOptions):
+class NginxOptions(RuleOptions, EdgeOptions):
     """Options of the edge layer served by nginx."""
 
     server_name: Domain = Field(default="_", description="DNS name that clients use; `_` for any.")
@@ -88,6 +90,11 @@ class NginxOptions(EdgeOptions):
         return self.server_name if self.server_name != "_" else super().visitor_host_header
 
     @property
+    def own_domains(self) -> tuple[str, ...]:
+        """The domains that have redirects."""
+        return tuple(place.domain for place in map(Place.parse, self.redirects) if place.domain)
+
+    @property
     def is_behind_balancer(self) -> bool:
         """Whether the edge is behind a load balancer, which is assumed if any proxy is trusted."""
         return bool(self.trusted_proxies)
@@ -109,6 +116,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     options, path = NginxOptions.of(layer), ("layers", layer.name)
     if vip_error := find_vip_error(spec.by_site[0]):
         yield Problem((*path, "vip"), *vip_error)
+    yield from check_rules(spec, layer, options)
 
     if options.certificate and options.acme:
         yield Problem((*path, "acme"), "`certificate` and `acme` are both given", "leave one of them out")
@@ -138,7 +146,9 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         message = "no floating address: clients of an edge host that dies are not redirected to another one"
         remedy = "set `vip` to a floating address; or name a load balancer in `trusted_proxies`"
         yield Finding(message, ", ".join(hosts), remedy)
-    if options.server_name != "_" and spec.domains and not covers(spec.domains, options.server_name.lower()):
+    yield from find_open_names(spec, layer, options)
+    has_domains = any(ApplicationOptions.of(application).domains for application in spec.of_kind("app"))
+    if options.server_name != "_" and has_domains and not covers(spec.domains, options.server_name.lower()):
         message = f"visitors of {options.server_name} get a 404: no application has this domain"
         remedy = "add it to the `domains` of an application, or leave `server_name` out"
         yield Finding(message, f"layers.{layer.name}.server_name", remedy)
