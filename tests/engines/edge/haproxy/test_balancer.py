@@ -64,7 +64,7 @@ def test_a_drain_names_host_and_address() -> None:
     found = drain(made.contexts[Member("haproxy", "c")], Member("app", "b"))
     assert found
     assert found.drain_argv[1:] == ("out", "b", "10.5.0.2:62810")
-    assert found.undrain_argv[1:] == ("back", "b")
+    assert found.undrain_argv[1:] == ("back", "b", made.spec.sources["app"].digest)
 
 
 def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:

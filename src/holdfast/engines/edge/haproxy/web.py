@@ -138,7 +138,7 @@ def drain(context: Context, server: Member) -> Drain | None:
         if binding.server == server and is_edge(context.spec, context.host):
             port = _tls_ports(context).get(server.component, binding.offer.port)
             address = f"{binding.host.address}:{port}"
-            source = context.spec.sources.get(binding.offer.layer)
+            source = context.spec.sources.get(server.component)
             undrain_argv = (DRAIN_PROGRAM, "back", name, *((source.digest,) if source else ()))
             return Drain((DRAIN_PROGRAM, "out", name, address), undrain_argv, settle_s=0)
     return None
