@@ -20,10 +20,13 @@ class Pooler:
     def __init__(self):
         self.commands, self.busy_count, self.has_leader = [], 0, True
 
+    def run_command(self, _console, command, _timeout_s):
+        self.commands += [command.removesuffix(";")] if command else []
+        return not command or self.commands.count("PAUSE") > self.busy_count
+
     def ask_console(self, _settings, command, _timeout_s):
-        self.commands.append(command.removesuffix(";"))
-        is_busy = command.startswith("PAUSE") and self.commands.count("PAUSE") <= self.busy_count
-        return commands.Result("psql", commands.TIMED_OUT if is_busy else 0)
+        self.commands += ["RESUME"] if command == "RESUME;" else []
+        return commands.Result("psql", 0, "paused,yes" if self.commands[-1:] == ["PAUSE"] else "paused,no")
 
     def query(self, *_):
         return commands.Result("psql", 0, "f\n" if self.has_leader else "t\n")
@@ -35,6 +38,8 @@ class Pooler:
 @pytest.fixture
 def pooler(tmp_path, monkeypatch):
     made = Pooler()
+    monkeypatch.setattr(pause, "console_argv", lambda _: ("cat",))
+    monkeypatch.setattr(pause, "run_command", made.run_command)
     monkeypatch.setattr(pause, "ask_console", made.ask_console)
     monkeypatch.setattr(pause, "query_as_application", made.query)
     monkeypatch.setattr(pausing, "member_sql", lambda *_: "0")
@@ -58,7 +63,7 @@ def pooler(tmp_path, monkeypatch):
 
 
 def paused(pooler, timeout_s=30):
-    return pausing.poolers_paused(pooler.facts, time.monotonic() + timeout_s)
+    return pausing.poolers_paused(pooler.facts, timeout_s)
 
 
 def test_the_pause_lasts_until_there_is_a_leader(pooler):

@@ -32,26 +32,29 @@ class PoolerSettings:
     password: str = field(repr=False)
 
 
-def ask_console(settings: PoolerSettings, command: str, timeout_s: float) -> commands.Result:
-    """Run a command of PgBouncer's console. The output is CSV with a header."""
+def console_argv(settings: PoolerSettings) -> tuple[str, ...]:
+    """Return the command that runs its input in PgBouncer's console. The output is CSV with a header."""
     conninfo = f"host={settings.run_dir} port={settings.port} user=pgbouncer dbname=pgbouncer"
-    return _run_psql(settings, ("--csv", "-d", conninfo), command, timeout_s, {})
+    return _psql_argv(settings, "--csv", "-d", conninfo)
+
+
+def ask_console(settings: PoolerSettings, command: str, timeout_s: float) -> commands.Result:
+    """Run one command in PgBouncer's console."""
+    return commands.run(console_argv(settings), timeout_s, stdin_data=command, env={}, cwd="/")
 
 
 def query_as_application(settings: PoolerSettings, port: int, text: str, timeout_s: float) -> commands.Result:
     """Run statements through a local port. The output has one line for each row."""
     tls = f"sslmode=verify-full sslrootcert={settings.config_dir}/servers.crt"
     conninfo = f"host=127.0.0.1 port={port} user={settings.login} dbname={settings.database} {tls}"
-    return _run_psql(settings, ("-At", "-d", conninfo), text, timeout_s, {"PGPASSWORD": settings.password})
+    argv = _psql_argv(settings, "-At", "-d", conninfo)
+    return commands.run(argv, timeout_s, stdin_data=text, env={"PGPASSWORD": settings.password}, cwd="/")
 
 
-def _run_psql(
-    settings: PoolerSettings, options: tuple[str, ...], text: str, timeout_s: float, env: dict[str, str]
-) -> commands.Result:
+def _psql_argv(settings: PoolerSettings, *options: str) -> tuple[str, ...]:
     user = settings.system_user
     as_pooler = ("/usr/bin/setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups")
-    argv = (*(as_pooler if os.geteuid() == 0 else ()), settings.psql, "-Xqw", "-vON_ERROR_STOP=1", *options)
-    return commands.run(argv, timeout_s, stdin_data=text, env=env, cwd="/")
+    return (*(as_pooler if os.geteuid() == 0 else ()), settings.psql, "-Xqw", "-vON_ERROR_STOP=1", *options)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,8 @@ Nobody has to ask for the end of a pause. Once the caller has hung up or its tim
 the router leads to a server that takes writes. So it ends as well if the caller is killed, at whatever moment.
 """
 
+import os
+import select
 import socket
 import ssl
 import sys
@@ -14,11 +16,12 @@ import time
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from subprocess import Popen
 
-from holdfast.host import locks, peers, records
+from holdfast.host import commands, locks, peers, records
 from holdfast.host.waiting import holds_within
 
-from .console import PoolerSettings, ask_console, query_as_application
+from .console import PoolerSettings, ask_console, console_argv, query_as_application
 
 # How long running transactions get to finish. New ones wait meanwhile, so it is short.
 DRAIN_S = 1.0
@@ -28,29 +31,49 @@ HOLD_S = 5.0
 LEADER_WAIT_S = 20.0
 # How long the caller may take to reach the other poolers, before it asks for the pause.
 REQUEST_TIMEOUT_S = 20.0
-# The limit for each of the other steps: the handshake, the lock, and resuming.
+# The limit for each of the other steps: the handshake, the lock, and commands of the console.
 STEP_TIMEOUT_S = 5.0
+CONSOLE_TIMEOUT_S = REQUEST_TIMEOUT_S + DRAIN_S + HOLD_S + LEADER_WAIT_S + 2 * STEP_TIMEOUT_S
 
 
 def serve(settings: PoolerSettings, caller: ssl.SSLSocket) -> None:
     """Pause at the caller's request, and resume afterwards. Raises OSError, HostError."""
     with locks.hold_lock(Path(settings.run_dir, "pause.lock"), STEP_TIMEOUT_S):
-        peers.send(caller, "ready")
-        requests = peers.receive(str, caller, REQUEST_TIMEOUT_S)
-        next(requests)
-        started_s = time.monotonic()
         try:
-            # New queries wait from now on, even if this times out. A pooler that is down has nothing to drain.
-            # Pausing only the database would not stop `min_pool_size`, whose aborted logins count as failed.
-            is_busy = ask_console(settings, "PAUSE;", DRAIN_S).timed_out
-            with suppress(OSError):
-                peers.send(caller, "busy" if is_busy else "drained")
-                caller.settimeout(HOLD_S)
-                next(requests)
-            wait_for_leader(settings)
+            # The console is opened beforehand: on a busy host, that alone can take longer than `DRAIN_S`.
+            with commands.spawn(console_argv(settings), CONSOLE_TIMEOUT_S, stdin=commands.PIPE) as console:
+                if run_command(console, "", STEP_TIMEOUT_S):
+                    hold_queries(settings, console, caller)
         finally:
-            resume(settings)
-        print(f"queries waited for {time.monotonic() - started_s:.2f} s")
+            release(settings)
+
+
+def hold_queries(settings: PoolerSettings, console: "Popen[bytes]", caller: ssl.SSLSocket) -> None:
+    """Wait for the caller's request, and then pause until the database has a leader. Raises OSError."""
+    peers.send(caller, "ready")
+    requests = peers.receive(str, caller, REQUEST_TIMEOUT_S)
+    next(requests)
+    started_s = time.monotonic()
+    # New queries wait from now on, even if this times out. Pausing only the database would not stop
+    # `min_pool_size`, whose aborted logins count as failed.
+    is_drained = run_command(console, "PAUSE;", DRAIN_S)
+    with suppress(OSError):
+        peers.send(caller, "drained" if is_drained else "busy")
+        caller.settimeout(HOLD_S)
+        next(requests)
+    wait_for_leader(settings)
+    # Otherwise this console is still waiting, and `release` opens another.
+    if is_drained:
+        run_command(console, "RESUME;", STEP_TIMEOUT_S)
+    print(f"queries waited for {time.monotonic() - started_s:.2f} s")
+
+
+def run_command(console: "Popen[bytes]", command: str, timeout_s: float) -> bool:
+    """Send a command to an open console, and return whether it has succeeded in time. Raises OSError."""
+    assert console.stdin
+    assert console.stdout
+    os.write(console.stdin.fileno(), f"{command}\n\\echo done\n".encode())
+    return bool(select.select([console.stdout], [], [], timeout_s)[0] and console.stdout.readline())
 
 
 def wait_for_leader(settings: PoolerSettings) -> None:
@@ -68,9 +91,10 @@ def wait_for_leader(settings: PoolerSettings) -> None:
         print(f"the database has no leader after {LEADER_WAIT_S:g} s")
 
 
-def resume(settings: PoolerSettings) -> None:
-    """Let queries go on. An error means that the pooler is not paused, or is down and will start without a pause."""
-    ask_console(settings, "RESUME;", STEP_TIMEOUT_S)
+def release(settings: PoolerSettings) -> None:
+    """End a pause, if there is one. A pooler that is down will start without it."""
+    if "paused,no" not in ask_console(settings, "SHOW STATE;", STEP_TIMEOUT_S).stdout:
+        ask_console(settings, "RESUME;", STEP_TIMEOUT_S)
 
 
 def main(settings_path: str, verb: str) -> None:
@@ -81,8 +105,7 @@ def main(settings_path: str, verb: str) -> None:
         server.serve_connection(socket.socket(fileno=0))
     else:
         with suppress(locks.LockBusyError), locks.hold_lock(Path(settings.run_dir, "pause.lock"), 0):
-            if "paused,no" not in ask_console(settings, "SHOW STATE;", STEP_TIMEOUT_S).stdout:
-                resume(settings)
+            release(settings)
 
 
 if __name__ == "__main__":

@@ -214,7 +214,7 @@ def restart_member(facts: MemberFacts, api: PatroniApi) -> None:
     status = api.try_get("/patroni")
     stops_leader = status.get("role") == "primary" and status.get("pending_restart")
     try:
-        with poolers_paused(facts, time.monotonic() + TRANSACTION_WAIT_S) if stops_leader else nullcontext():
+        with poolers_paused(facts, TRANSACTION_WAIT_S) if stops_leader else nullcontext():
             api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
         # Patroni also answers with an error if the server is still in recovery. That is not a failure.

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 
 from holdfast.host import peers
 from holdfast.host.errors import HostError
-from holdfast.host.waiting import FOREVER, holds_within, polls
+from holdfast.host.waiting import FOREVER, polls
 
 from .facts import MemberFacts
 from .sessions import member_sql
@@ -35,23 +35,27 @@ def has_long_transactions(facts: MemberFacts) -> bool:
         return False
 
 
-def wait_for_long_transactions(facts: MemberFacts, deadline_s: float) -> None:
-    """Wait until this member has no long transaction, or until a time of the monotonic clock. Nobody is held up."""
-    if not holds_within(lambda: not has_long_transactions(facts), deadline_s - time.monotonic(), POLL_S):
-        print("a long transaction has not ended in time, and may be cut off")
+def wait_for_long_transactions(facts: MemberFacts, timeout_s: float) -> float:
+    """Wait until this member has no long transaction, and return what is left of the timeout. Nobody is held up."""
+    for elapsed_s in polls(timeout_s, POLL_S):
+        if not has_long_transactions(facts):
+            return timeout_s - elapsed_s
+    print("a long transaction has not ended in time, and may be cut off")
+    return 0.0
 
 
 @contextmanager
-def poolers_paused(facts: MemberFacts, deadline_s: float) -> Iterator[None]:
+def poolers_paused(facts: MemberFacts, timeout_s: float) -> Iterator[None]:
     """Run the block while the poolers hold all queries. They go on by themselves when the database has a leader.
 
-    If transactions do not finish at once, the pause is given up and tried again later. After ``deadline_s``, a time
-    of the monotonic clock, the block runs in spite of them.
+    If transactions do not finish at once, the pause is given up and tried again later. After ``timeout_s`` the block
+    runs in spite of them.
     """
+    deadline_s = time.monotonic() + timeout_s
     # The first attempt that ends after the deadline is the last.
     for elapsed_s in polls(FOREVER, RECOVERY_S):
         if elapsed_s:
-            wait_for_long_transactions(facts, deadline_s)
+            wait_for_long_transactions(facts, deadline_s - time.monotonic())
         with ExitStack() as connections:
             if pause_poolers(facts, connections) or time.monotonic() >= deadline_s:
                 yield

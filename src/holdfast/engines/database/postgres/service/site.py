@@ -165,10 +165,9 @@ def stop_cleanly(facts: MemberFacts) -> None:
     """
     # Errors are harmless: the caller fences this site next, and the other site waits for all WAL in any case.
     with suppress(HostError, OSError):
-        deadline_s = time.monotonic() + TRANSACTION_WAIT_S
-        wait_for_long_transactions(facts, deadline_s)
+        remaining_s = wait_for_long_transactions(facts, TRANSACTION_WAIT_S)
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
-        with poolers_paused(facts, deadline_s):
+        with poolers_paused(facts, remaining_s):
             # Make Patroni's loop run now, so that it does not run in the middle of the stop.
             PatroniApi(facts.url, facts.tls).request("/config", "PATCH", WAKE_UP)
             time.sleep(LOOP_RUN_S)

@@ -71,11 +71,10 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
     if leader != own_name or leader == candidate:
         print(f"{leader} leads already")
         return
-    deadline_s = time.monotonic() + TRANSACTION_WAIT_S
-    wait_for_long_transactions(facts, deadline_s)
+    remaining_s = wait_for_long_transactions(facts, TRANSACTION_WAIT_S)
     try_sql(facts, CHECKPOINTS_SQL)
     stop_archiver(facts)
-    with poolers_paused(facts, deadline_s):
+    with poolers_paused(facts, remaining_s):
         reason = find_election_obstacle(api.request("/cluster"), api.request("/config"), own_name, candidate)
         if reason:
             print(f"using Patroni's own, slower switchover: {reason}")
