@@ -44,7 +44,7 @@ layers:
     build_packages: [wordpress, wordpress-l10n, wordpress-theme-twentytwentyfive],
     build: ["cp --recursive --dereference --update=none /usr/share/wordpress/. ."]}}
   wagtail: {{kind: app, domains: [wagtail.example.org], source: plain/wagtail, database: database,
-    command: "gunicorn django.core.wsgi:get_wsgi_application()", before_release: python -m django migrate,
+    command: gunicorn -w 2 wsgi, before_release: python -m django migrate,
     environment: {{DJANGO_SETTINGS_MODULE: settings}}, secrets: [SECRET_KEY]}}
 """
 WAGTAIL = Application("wagtail", (("GET", "/"), ("GET", "/admin/login/")), per_s=4)

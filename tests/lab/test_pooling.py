@@ -90,6 +90,15 @@ def test_only_the_web_process_uses_the_pooler_and_no_other_application_reaches_i
         assert site.inside("a", "runuser", "-u", f"app-{name}", "--", "bash", "-c", connect, check=False) == expected
 
 
+def test_status_warns_of_a_session_lock(site: LabCluster) -> None:
+    def warned_poolers() -> set[str]:
+        return {each["component"] for each in site.healthy()["members"] if "advisory locks" in each["warning"]}
+
+    assert warned_poolers() == set()
+    assert ask(site.vip, DJANGO, "/lock") == (200, "True")
+    assert warned_poolers() == {f"pgbouncer-{DJANGO}"}
+
+
 @pytest.mark.parametrize("victim", ["pauser.service", "pause-{name}@*.service", "{name}.service", ""])
 def test_nothing_stays_paused(site: LabCluster, victim: str) -> None:
     """The caller, the pausing program or the pooler is killed; or the caller hangs."""
@@ -105,12 +114,3 @@ def test_nothing_stays_paused(site: LabCluster, victim: str) -> None:
     assert site.inside("a", "sh", "-c", query, timeout_s=15) == "7\n"
     assert (time.monotonic() - began_s < 3) == bool(victim)
     site.inside("a", "systemctl", "stop", "pauser", check=False)
-
-
-def test_status_warns_of_a_session_lock(site: LabCluster) -> None:
-    def warned_poolers() -> set[str]:
-        return {each["component"] for each in site.healthy()["members"] if "advisory locks" in each["warning"]}
-
-    assert warned_poolers() == set()
-    assert ask(site.vip, DJANGO, "/lock") == (200, "True")
-    assert warned_poolers() == {f"pgbouncer-{DJANGO}"}
