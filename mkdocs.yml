@@ -42,6 +42,7 @@ nav:
       - Install: how-to/install.md
       - Tutorial: tutorial.md
       - From your folder to a live site: how-to/from-folder.md
+      - Move from Heroku: how-to/heroku.md
       - Plan your servers: how-to/plan.md
       - Example plans: examples/plans/README.md
   - Set up:

@@ -18,7 +18,7 @@ DIGITS = "9" * 5000
     ("files", "exit_code"),
     [
         ({"index.php": "<?php", ".gitignore": "[b--]\n"}, Exit.OK),
-        ({"Dockerfile": f"FROM a\nEXPOSE {DIGITS}\n"}, Exit.OK),
+        ({"Dockerfile": f"FROM a\nEXPOSE {DIGITS}\n"}, Exit.UNFIT),
         ({"compose.yaml": f"{WEB}    environment: {{A: {{b: c}}}}"}, Exit.ERROR),
         ({"compose.yaml": f"{WEB}    environment: {{A: {'true' * 20_000}}}"}, Exit.OK),
         ({"compose.yaml": f"{WEB}    environment: {{A: {'a/' * 20_000}}}\n    volumes: ['v:/data']"}, Exit.OK),

@@ -15,6 +15,7 @@ from holdfast.config.load import load
 from holdfast.config.sources.project_folder import ProjectFolder
 from holdfast.config.validation.references import find_reference_problems
 from holdfast.core.design.design import make_design
+from holdfast.features.init.compose.files import find_compose_files
 from holdfast.features.init.compose.translation import Translation, translate
 from holdfast.features.init.compose.variables import Variables
 from tests.support.cli import Desk
@@ -273,6 +274,7 @@ def test_extends_and_overrides_are_merged(tmp_path: Path) -> None:
         ((f"{WEB}command: serve --password=hunter}}",), "web.command", "contains a password"),
         ((f"{WEB}command: 'wait db:5432'}}", DATABASE), "web.command", "host name db does not exist"),
         ((f"{WEB}depends_on: [db]}}", DATABASE), "web", "no variable names db"),
+        ((f"{WEB}build: ., environment: [DB_HOST=db]}}", DATABASE), "web.environment.DB_USER", "its name is a guess"),
         ((f"{WEB}}}", "db: {image: 'example/postgres:17-vectorchord1'}"), "db.image", "lacks"),
         ((f"{WEB}depends_on: [helper]}}", "helper: {image: helper}"), "helper", "names no port"),
         (
@@ -309,3 +311,44 @@ def test_a_service_with_sqlite_gets_one_host_and_passes_check(desk: Desk, variab
     assert desk.holdfast("check", "--file", "new.yaml")[0] == 0
     web = YAML(typ="safe").load(desk.folder / "new.yaml")["layers"]["web"]
     assert (web["hosts"], web["volumes"]) == (["a"], {"/data": "local"})
+
+
+@pytest.mark.parametrize(
+    ("variables", "secrets"),
+    [
+        ("SIGNING_KEY: changeme, ADMIN_PASSWORD: changeme", ["SIGNING_KEY", "ADMIN_PASSWORD"]),
+        ("SIGNING_KEY: $A_KEY, ADMIN_PASSWORD: $B_KEY", ["SIGNING_KEY", "ADMIN_PASSWORD"]),
+        ("SIGNING_KEY: $A_KEY, CHECKING_KEY: $A_KEY", ["SIGNING_KEY"]),
+        ("DB_HOST: db, DB_PASSWORD: me, ADMIN_PASSWORD: me", ["ADMIN_PASSWORD"]),
+    ],
+)
+def test_secrets_are_the_same_only_if_they_come_from_one_variable(tmp_path, variables, secrets):
+    (tmp_path / ".env").write_text("A_KEY=changeme\nB_KEY=changeme")
+    web = translate_services(tmp_path, f"{WEB}environment: {{{variables}}}}}", DATABASE).layers["web"]
+    assert web["secrets"] == secrets
+
+
+def test_a_build_keeps_its_stage_and_arguments_but_no_secret(tmp_path):
+    (tmp_path / "Dockerfile").write_text("FROM a AS live\nFROM live AS dev")
+    translation = translate_services(tmp_path, f"{WEB}build: {{target: live, args: [A=1, NPM_TOKEN=hunter]}}}}")
+    web = translation.layers["web"]
+    assert (web["build_target"], web["build_args"]) == ("live", {"A": "1"})
+    assert list(translation.report.obstacles.values()) == [["web.build.args.NPM_TOKEN"]]
+
+
+@pytest.mark.parametrize(
+    "keys", ["build: {dockerfile: Dockerfile.dev}", "build: ., volumes: ['.:/app']", "build: ., command: npm run dev"]
+)
+def test_a_file_for_development_is_translated_only_on_request_and_is_an_obstacle(desk, keys):
+    files = {"Dockerfile": "FROM a\nEXPOSE 80", "Dockerfile.dev": "FROM a"}
+    for name, text in (files | {"compose.yaml": f"services:\n  {WEB}{keys}}}"}).items():
+        Path(name).write_text(text)
+    assert "compose.yaml is not used" in "".join(desk.holdfast("init", "-f", "one.yaml")[1:])
+    code, printed, _ = desk.holdfast("init", "--kind", "compose", "-f", "two.yaml")
+    assert (code, "use a Compose file for production" in printed) == (7, True)
+
+
+def test_a_file_for_production_replaces_the_override(tmp_path):
+    for name in ("compose.yaml", "compose.override.yaml", "compose.prod.yaml"):
+        (tmp_path / name).write_text("services: {web: {restart: always}}")
+    assert [file.name for file in find_compose_files(tmp_path)] == ["compose.yaml", "compose.prod.yaml"]

@@ -1,36 +1,32 @@
 """`init` in a project's folder: what it recognises, what it writes, and what stays on the operator's computer."""
 
 import sqlite3
-from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import pytest
-from ruamel.yaml import YAML
 
 from holdfast.common.errors import Exit
 from holdfast.config.load import load, recipe_of, tree_of
 from holdfast.config.sources.tree import is_excluded
 from holdfast.engines.app.requirements import read_manifest
-from holdfast.features.init.project.folder import Plan, read_project
-from holdfast.features.init.project.steps import ProjectKind, plan_project, recognise_project
+from holdfast.features.init.project.folder import read_project
+from holdfast.features.init.project.steps import ProjectKind, recognise_project
 from tests.support.cli import Desk, Keyboard
+from tests.support.init_projects import (
+    DJANGO,
+    FILE,
+    LARAVEL,
+    NODE,
+    NODE_WITH_DATABASE,
+    list_doubts,
+    make_plan,
+    read_layers,
+    write_files,
+)
 
-FILE = Path("cluster.yaml")
-DJANGO = {
-    "manage.py": "import django, os\nos.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'\nopen('ran', 'w')",
-    "shop/wsgi.py": "",
-    "shop/settings.py": "INSTALLED_APPS = ['django.contrib.staticfiles']\nMEDIA_ROOT = BASE_DIR / 'photos'\n"
-    "TITLE = env('TITLE')\nTOKEN = env('PAY_TOKEN')\nCOLOUR = env('COLOUR', default='red')\nENGINE = 'sqlite3'",
-    "requirements.txt": "Django==5.1\nPillow==9.5.0\n",
-    ".env.example": "TITLE=Shop\nPAY_TOKEN=example-token\n",
-}
-NODE = {"package.json": '{"scripts": {"start": "nodemon app.js"}, "dependencies": {"pg": "8"}}'}
-LARAVEL = {"artisan": "", "composer.json": "{}", "public/index.php": "", ".env.example": "DB_CONNECTION=mysql"}
 WORDPRESS = {"wp-settings.php": "", "index.php": "", "wp-config.php": "<?php $table_prefix = 'old_';"}
 PHP = {"index.php": "<?php new PDO('pgsql:' . parse_url(getenv('DATABASE_URL'))); session_start();"}
-NODE_WITH_DATABASE = NODE | {"app.js": "process.env.DATABASE_URL"}
 NODE_WITH_DATA = {
     "package.json": '{"scripts": {"start": "node app.js"}}',
     "app.js": "save(path.join(ROOT, 'server-data')); socket.on('data', f)",
@@ -38,7 +34,10 @@ NODE_WITH_DATA = {
     "server-data/board.json": "{}",
     ".gitignore": "/data\npg_data/\n",
 }
-DOCKERFILE = {"Dockerfile": "FROM a\nEXPOSE 1\nFROM b\nENV PORT=8080\nEXPOSE ${PORT}\nVOLUME /data\n"}
+DOCKERFILE = {
+    "Dockerfile": "FROM a\nEXPOSE 1\nFROM b\nCOPY . .\nENV PORT=8080\nEXPOSE ${PORT}\nVOLUME /data\n",
+    "Cargo.toml": "[dependencies]\naxum = '1'",
+}
 COMPOSE = DOCKERFILE | {"compose.yaml": "services:\n  web: {build: ., ports: ['80:8080']}\n"}
 
 
@@ -47,33 +46,9 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return Desk(tmp_path, monkeypatch, capsys)
 
 
-def write_files(folder: Path, texts: Mapping[str, str]) -> None:
-    for name, text in texts.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
-
-
-def make_plan(folder: Path, texts: Mapping[str, str]) -> Plan:
-    write_files(folder, texts)
-    project, kind = recognise_project(folder / FILE, None)
-    assert kind
-    return plan_project(project, kind, ("shop.example.org",))
-
-
-def read_layers() -> dict[str, Any]:
-    layers: dict[str, Any] = YAML(typ="safe").load(FILE.read_text())["layers"]
-    return layers
-
-
 def test_django_gets_an_overlay_and_the_variables_that_it_requires(tmp_path: Path) -> None:
     plan = make_plan(tmp_path, DJANGO)
-    assert plan.app["requirements"] == [
-        "requirements.txt",
-        "gunicorn",
-        "whitenoise",
-        "psycopg2-binary",
-        "pillow>=10.4",
-    ]
+    assert plan.app["requirements"] == ["requirements.txt", "gunicorn", "whitenoise", "psycopg2-binary"]
     assert (plan.environment["TITLE"], "COLOUR" in plan.environment) == ("Shop", False)
     assert (plan.secrets, plan.app["files"], plan.exclude) == (["SECRET_KEY", "PAY_TOKEN"], ["media"], ["/photos"])
     assert "from shop.settings import *" in plan.new_files["holdfast_settings.py"]
@@ -106,18 +81,19 @@ def test_static_files_are_collected_only_if_their_sources_are_there(tmp_path: Pa
 
 def test_node_with_several_drivers_is_switched_to_the_stores_of_the_cluster(tmp_path: Path) -> None:
     package = '{"scripts": {"start": "node app.js"}, "dependencies": {"pg": "8", "sqlite3": "5", "ioredis": "5"}}'
+    package = package.replace('"pg"', '"knex": "3", "pg"')
     examples = "DB_CLIENT=sqlite3\nREDIS_ENABLED=false\nSITE_DOMAIN=localhost\nSEARCH=http://localhost:7700"
     plan = make_plan(tmp_path, {"package.json": package, ".example.env": examples})
     values = [plan.environment[name] for name in ("DB_CLIENT", "REDIS_ENABLED", "SITE_DOMAIN")]
     assert values == ["pg", "true", "shop.example.org"]
-    assert plan.to_do == ["Check these variables; their example values look like local development settings: SEARCH."]
+    assert plan.to_do == ["These variables still lack a value. Use holdfast secret set: SEARCH."]
     assert "build-essential" in plan.app["build_packages"]
 
 
 def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
-    code = "connect(process.env.PGHOST, process.env['POSTGRES_PASSWORD']); app.get('/health', f); app.listen(3000)"
+    code = "connect(process.env.PGHOST, process.env['POSTGRES_PASSWORD']); app.listen(3000)"
     plan = make_plan(tmp_path, NODE | {"app.js": code})
-    assert (plan.app["command"], plan.app["health"], plan.app["port"]) == ("node app.js", "/health", 3000)
+    assert (plan.app["command"], plan.app["health"], plan.app["port"]) == ("node app.js", "tcp", 3000)
     assert (plan.environment["PGHOST"], plan.environment["POSTGRES_PASSWORD"]) == ("@@DB_HOST@@", "@@DB_PASSWORD@@")
     assert (plan.environment["PGPORT"], plan.obstacles, plan.new_files) == ("@@DB_PORT@@", [], {})
 
@@ -144,13 +120,14 @@ def test_the_variables_in_a_volume_are_expanded(tmp_path: Path, instructions: st
     ],
 )
 def test_sqlite_is_not_spread_over_servers_in_silence(tmp_path, files):
-    assert any("uses SQLite" in obstacle for obstacle in make_plan(tmp_path, files).obstacles)
+    plan = make_plan(tmp_path, files)
+    assert ("database" in list_doubts(plan), "local" in plan.app, "uploads" in plan.layers) == (True, True, False)
 
 
 def test_a_variable_of_the_base_image_is_not_guessed(tmp_path: Path) -> None:
     health = "HEALTHCHECK CMD curl http://localhost/api/$VERSION/up"
     plan = make_plan(tmp_path, {"Dockerfile": f"FROM a\nENV HOME=/a\nFROM b\nVOLUME $HOME/data\n{health}"})
-    assert ("volumes" in plan.app, plan.app["health"]) == (False, "/")
+    assert ("volumes" in plan.app, plan.app["health"]) == (False, "tcp")
     assert "`VOLUME $HOME/data`" in plan.obstacles[0]
 
 
@@ -160,11 +137,9 @@ def test_the_variables_in_the_port_and_the_health_path_are_expanded(tmp_path: Pa
     assert (plan.app["port"], plan.app["health"]) == (81, "/api/up")
 
 
-def test_node_gets_the_port_of_its_dockerfile_and_builds_its_frontend(tmp_path: Path) -> None:
-    files = {"app.js": "app.listen(config.port)", "Dockerfile": "FROM node\nEXPOSE 3000"}
-    app = make_plan(tmp_path, NODE | files | {"client/package.json": '{"scripts": {"build": "vite build"}}'}).app
-    assert app["port"] == 3000
-    assert app["build"][-1].startswith("(cd client && npm install")
+def test_node_builds_its_frontend(tmp_path: Path) -> None:
+    app = make_plan(tmp_path, NODE | {"client/package.json": '{"scripts": {"build": "vite build"}}'}).app
+    assert "(cd client/ && npm install" in app["build"][-1]
 
 
 @pytest.mark.parametrize(("setting", "is_needed"), [("", False), ("STATICFILES_DIRS = ['node_modules']", True)])
@@ -219,7 +194,7 @@ def test_django_needs_no_folder_for_its_replaced_database(tmp_path: Path, settin
 def test_php_gets_a_database_and_shared_sessions(tmp_path: Path) -> None:
     plan = make_plan(tmp_path, {"public/index.php": PHP["index.php"]})
     assert (plan.app["php"], sorted(plan.layers), plan.obstacles) == ("public", ["cache", "database"], [])
-    assert plan.environment["DATABASE_URL"].startswith("postgres://")
+    assert plan.app["database_scheme"] == "postgres"
 
 
 def test_php_with_its_data_in_files_runs_once_and_keeps_its_access_rules(tmp_path: Path) -> None:
@@ -231,12 +206,13 @@ def test_php_with_its_data_in_files_runs_once_and_keeps_its_access_rules(tmp_pat
     ("files", "obstacle"),
     [
         (NODE | {"app.js": "connect('localhost')"}, "reads no database settings"),
-        ({"package.json": NODE["package.json"].replace("pg", "better-sqlite3")}, "servers cannot share"),
-        ({"package.json": NODE["package.json"].replace("pg", "express-session")}, "one server's memory"),
+        ({"package.json": NODE["package.json"].replace("pg", "mongoose")}, "does not run the database"),
         (NODE | {"app.js": "connect(`pg://me@${process.env.PGHOST}:5432/app`)"}, "fixed port for its database"),
-        ({"package.json": '{"scripts": {"start": "vite"}}'}, "is for development"),
+        (NODE_WITH_DATABASE | {"Procfile": "web: npm run dev"}, "is for development"),
+        (NODE_WITH_DATABASE | {".env.example": "DB_ENGINE=sqlite"}, "Set DB_ENGINE under `environment`"),
+        (NODE | {"app.js": "connect(env.DB_HOST, 'me', 'secret')"}, "reads no database settings"),
+        ({"Gemfile": "gem 'sidekiq'", "config.ru": ""}, "Nothing would run the jobs of sidekiq"),
         ({"index.php": "<?php mysqli_connect('localhost');"}, "reads no database settings"),
-        (DJANGO | {"requirements.txt": "Django~=2.2"}, "does not run on the servers' Python"),
         (DJANGO | {"cart/models.py": "class Cart(models.Model): pass"}, "makemigrations cart"),
     ],
 )
@@ -247,7 +223,15 @@ def test_what_cannot_work_is_named(tmp_path: Path, files: dict[str, str], obstac
 @pytest.mark.parametrize(
     ("files", "kind"),
     [
-        (DJANGO | COMPOSE, ProjectKind.DJANGO),
+        (DJANGO | COMPOSE, ProjectKind.COMPOSE),
+        (DJANGO | DOCKERFILE, ProjectKind.DOCKERFILE),
+        (NODE | DOCKERFILE | {"compose.yaml": "services: {web: {build: ., volumes: ['.:/app']}}"}, "dockerfile"),
+        (NODE | {"compose.yaml": "services: {web: {image: makers/web, ports: [80]}}"}, ProjectKind.NODE),
+        (NODE | {"requirements.txt": "mkdocs"}, ProjectKind.NODE),
+        (LARAVEL | {"Dockerfile": "FROM php:8.4-fpm\nCOPY . ."}, ProjectKind.LARAVEL),
+        ({"index.html": "", "server.ts": "Deno.serve(handle)"}, None),
+        ({"www/index.html": "", "compose.yaml": "services: {web: {image: web}}"}, ProjectKind.COMPOSE),
+        ({"index.html": "", "app.py": "PASSWORD = 'a'"}, None),
         (LARAVEL | NODE, ProjectKind.LARAVEL),
         (COMPOSE, ProjectKind.COMPOSE),
         (DOCKERFILE | {"compose.yaml": "services: {db: {image: postgres}}"}, ProjectKind.DOCKERFILE),
@@ -259,7 +243,7 @@ def test_what_cannot_work_is_named(tmp_path: Path, files: dict[str, str], obstac
 )
 def test_the_kind_of_project(tmp_path: Path, files: dict[str, str], kind: ProjectKind | None) -> None:
     write_files(tmp_path, files)
-    assert recognise_project(tmp_path / FILE, None)[1] is kind
+    assert recognise_project(tmp_path / FILE, None)[1] == kind
 
 
 def test_a_link_out_of_the_project_is_not_read(tmp_path: Path) -> None:
@@ -337,13 +321,11 @@ def test_a_project_gets_a_sound_file_and_its_private_files_stay_here(desk: Desk,
 def test_a_requirement_replaces_the_projects_pin(desk: Desk) -> None:
     write_files(desk.folder, DJANGO)
     desk.holdfast("init")
+    FILE.write_text(FILE.read_text().replace("whitenoise", "pillow>=10.4", 1))
     spec = load(FILE)
     recipe = recipe_of(FILE, spec, spec.sources["app"])
     assert recipe
-    assert (recipe.inputs["requirements.txt"], recipe.install[-1].endswith("'pillow>=10.4'")) == (
-        "Django==5.1\n",
-        True,
-    )
+    assert (recipe.inputs["requirements.txt"], "'pillow>=10.4'" in recipe.install[-1]) == ("Django==5.1\n", True)
 
 
 @pytest.mark.slow

@@ -1,9 +1,10 @@
 """The ``init`` command: write a first cluster file, for the project in a folder or from the user's needs."""
 
+import posixpath
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated
 
@@ -15,6 +16,7 @@ from holdfast.common.errors import Exit, UsageError
 from holdfast.config.fields import FieldError, check_address, check_app_domain, check_network, quote_input
 from holdfast.core.opening import CLUSTER_FILE
 from holdfast.features.init.backup_option import BACKUP_URL_FORMS, HOST_KEYS_FILE, read_backup_destination
+from holdfast.features.init.compose.files import find_compose_files, with_override
 from holdfast.features.init.compose.steps import translate_compose_files
 from holdfast.features.init.interview import interview
 from holdfast.features.init.new_files import refuse_links
@@ -22,15 +24,32 @@ from holdfast.features.init.planning.answers import Answers
 from holdfast.features.init.planning.first_file import BACKUP_KEY_FILE, LAB_VIP, TOKEN_FILE, Servers, lab_servers
 from holdfast.features.init.planning.prices import PRICES_FILE, load_prices
 from holdfast.features.init.planning.reading import ANSWERS_FILE, interpret_answers, load_answers, validate_answer
+from holdfast.features.init.project.folder import read_project
 from holdfast.features.init.project.steps import (
     Destination,
     ProjectKind,
-    find_compose_file,
     recognise_project,
     refuse_existing_file,
     write_project_files,
 )
-from holdfast.features.init.steps import plan_first_file
+from holdfast.features.init.steps import holds_code, plan_first_file
+
+
+@dataclass(frozen=True, slots=True)
+class _Options:
+    """The options that say where a cluster runs, as the user wrote them."""
+
+    hosts: Sequence[str]
+    vip: str
+    standby: Sequence[str]
+    public: Sequence[str]
+    subnet: str
+    domain: str
+    backup: str
+
+    def parse_servers(self) -> Servers | None:
+        """Return the servers; None for a lab. Raises UsageError."""
+        return _with_network_options(parse_servers(self.hosts, self.vip, self.standby), self.public, self.subnet)
 
 
 def init(
@@ -61,51 +80,79 @@ def init(
     kind: Annotated[
         ProjectKind | None, typer.Option("--kind", help="How to run a project that could run in several ways.")
     ] = None,
+    database: Annotated[str, typer.Option(help="The project's database: postgres, mariadb, sqlite or none.")] = "",
+    cache: Annotated[str, typer.Option(help="The project's cache or queue: redis or none.")] = "",
+    uploads: Annotated[str, typer.Option(help="The folders that it writes to, separated by commas, or none.")] = "",
+    pooling: Annotated[str, typer.Option(help="Whether to pool its database connections: yes or no.")] = "",
+    dockerfile: Annotated[str, typer.Option(help="The Dockerfile that builds it.")] = "",
+    static: Annotated[str, typer.Option(help="The folder of a static site, after its build.")] = "",
+    command: Annotated[str, typer.Option(help="The command that starts its web server.")] = "",
+    before_release: Annotated[str, typer.Option(help="The command that migrates its database, or none.")] = "",
+    port: Annotated[str, typer.Option(help="The port on which it serves HTTP, if it does not read PORT.")] = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Write a first cluster file for the project in this folder, or plan a cluster from your needs.
 
-    It recognises Django, Node, Laravel, WordPress, other PHP sites, a Dockerfile and a Compose file, and asks only
-    for servers, domain and backup storage. It runs none of the project's code and changes none of its files. It exits
-    with 7 if something in the project will not work on a cluster.
+    It uses the project's Compose file, Dockerfile and Procfile, or builds it by its language, and asks what it
+    connects to. It runs none of the project's code and changes none of its files. It exits with 7 if something will
+    not work on a cluster, or if a guess is doubtful and there is no terminal to ask on.
 
-    Without a project, or with --ask, --answer or --answers, it asks what you need and recommends a design with its
+    In an empty folder, or with --ask, --answer or --answers, it asks what you need and recommends a design with its
     price. If Holdfast does not suit your needs, it says why and exits with 7. Your answers are kept in answers.yaml.
     A cluster file that you have edited or applied is never overwritten.
     """
-    wants_planner = answers or answer or ask
-    if wants_planner and (compose or kind or domain or backup):
-        raise UsageError("--compose, --kind, --domain and --backup cannot be used with --ask, --answer or --answers")
+    needs = {"database": database, "cache": cache, "uploads": uploads, "pooling": pooling, "port": port}
+    needs |= {"dockerfile": dockerfile, "static": static, "command": command, "before-release": before_release}
+    options = _Options(servers or (), vip, standby or (), public or (), subnet, domain, backup)
+    needs = {name: text for name, text in needs.items() if text}
     # These files are read before they are written.
     refuse_links(file.parent, (file.name, ANSWERS_FILE, PRICES_FILE, TOKEN_FILE, BACKUP_KEY_FILE, HOST_KEYS_FILE))
-    project = None
-    # Answers saved by an earlier run take precedence over a project in the folder, unless --kind is given.
-    if not (compose or wants_planner) and (kind or not (file.parent / ANSWERS_FILE).exists()):
-        project, kind = recognise_project(file, kind)
-        compose = [file.parent / find_compose_file(project)] if kind is ProjectKind.COMPOSE else None
-    if compose or kind:
-        refuse_existing_file(file)
-        if not servers and sys.stdin.isatty():
-            servers, vip, domain, backup = _ask_for_destination(vip, domain, backup)
-    elif domain or backup:
-        raise UsageError(f"--domain and --backup need a project, but init recognises none in {file.resolve().parent}")
-    given_servers = _with_network_options(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
-    with _as_usage_error("--domain"):
-        domain = check_app_domain(domain) if domain else ""
-    offsite = read_backup_destination(backup, file.parent)
-    if compose:
-        lab_address = LAB_VIP if project and not given_servers else ""
-        will_work = translate_compose_files(compose, file, given_servers, domain, offsite, lab_address)
-    elif project and kind:
-        will_work = write_project_files(project, kind, file, Destination(given_servers, domain, offsite))
-    else:
-        will_work = _plan_from_answers(file, given_servers, _read_answers(file, answers, answer or ()), ask)
+    is_for_project = compose or kind or needs
+    if (answers or answer or ask) and (is_for_project or domain or backup):
+        raise UsageError("the options for a project cannot be used with --ask, --answer or --answers")
+    # Answers saved by an earlier run take precedence over a project in the folder.
+    wants_planner = answers or answer or ask or ((file.parent / ANSWERS_FILE).exists() and not is_for_project)
+    will_work = None if wants_planner else _init_project(file, options, kind, compose or (), needs)
+    if will_work is None:
+        if domain or backup or needs:
+            raise UsageError(f"these options need a project, but init recognises none in {file.resolve().parent}")
+        will_work = _plan_from_answers(file, options.parse_servers(), _read_answers(file, answers, answer or ()), ask)
     if not will_work:
         raise typer.Exit(Exit.UNFIT)
 
 
-def _ask_for_destination(vip: str, domain: str, backup: str) -> tuple[list[str], str, str, str]:
-    """Return (servers, floating address, domain, backup storage), prompting for the values that are missing."""
+def _init_project(
+    file: Path, options: _Options, kind: ProjectKind | None, compose: Sequence[Path], needs: Mapping[str, str]
+) -> bool | None:
+    """Write the cluster file for a project. Return whether it will work; None if there is no project."""
+    if compose:
+        project, kind = None, ProjectKind.COMPOSE
+    elif "dockerfile" in needs:
+        project, kind = read_project(file.parent), ProjectKind.DOCKERFILE
+        if posixpath.normpath(needs["dockerfile"]) not in project.names:
+            raise UsageError(f"--dockerfile {quote_input(needs['dockerfile'])}: the project has no such file")
+    else:
+        project, kind = recognise_project(file, ProjectKind.STATIC if "static" in needs else kind)
+    if not kind:
+        return None
+    if kind is ProjectKind.COMPOSE and needs:
+        raise UsageError(f"--{min(needs)} does not apply to a Compose file. To leave that aside, add --kind")
+    refuse_existing_file(file)
+    if not options.hosts and sys.stdin.isatty():
+        options = _ask_for_destination(options)
+    servers = options.parse_servers()
+    with _as_usage_error("--domain"):
+        domain = check_app_domain(options.domain) if options.domain else ""
+    offsite = read_backup_destination(options.backup, file.parent)
+    if project and kind is not ProjectKind.COMPOSE:
+        return write_project_files(project, kind, file, Destination(servers, domain, offsite), needs)
+    files = with_override(compose) if compose else find_compose_files(file.parent)
+    return translate_compose_files(files, file, servers, domain, offsite, LAB_VIP if project and not servers else "")
+
+
+def _ask_for_destination(options: _Options) -> _Options:
+    """Prompt for the servers, and for the floating address, domain and backup storage that are missing."""
+    vip, domain, backup = options.vip, options.domain, options.backup
     with on_interrupt("nothing is written"):
         servers = read_answer("Your servers' addresses (Enter for a lab)").replace(",", " ").split()
         if len(servers) > 1:
@@ -115,13 +162,13 @@ def _ask_for_destination(vip: str, domain: str, backup: str) -> tuple[list[str],
             backup = backup or read_answer(
                 f"Backup storage, as {BACKUP_URL_FORMS} (Enter to keep backups on the servers)"
             )
-    return servers, vip, domain, backup
+    return replace(options, hosts=servers, vip=vip, domain=domain, backup=backup)
 
 
 def _plan_from_answers(file: Path, servers: Servers | None, answers: Answers | None, ask: bool) -> bool:
     """Plan a cluster from the user's answers, asking for them if needed. Return whether Holdfast suits the user."""
     prices = load_prices(file)
-    has_input = answers or servers or file.exists()
+    has_input = answers or servers or file.exists() or holds_code(file)
     if ask or (not has_input and sys.stdin.isatty()):
         answers = interview(dict(answers.texts) if answers else {}, prices)
     return plan_first_file(file, answers, prices, servers)

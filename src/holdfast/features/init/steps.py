@@ -1,5 +1,6 @@
 """Plan a first cluster file from the user's answers, and write it with a sample application."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -12,7 +13,7 @@ from holdfast.common.text import format_list
 from holdfast.config.errors import SpecError
 from holdfast.config.load import cluster_text
 from holdfast.config.spec import Spec
-from holdfast.core.opening import open_design
+from holdfast.core.opening import CLUSTER_FILE, open_design
 from holdfast.features.init import planning
 from holdfast.features.init.new_files import refuse_foreign_state, write_files
 from holdfast.features.init.output import proposal_lines
@@ -33,6 +34,7 @@ from holdfast.features.init.planning.prices import PRICES, PRICES_FILE, Prices
 from holdfast.features.init.planning.propose import assess, propose
 from holdfast.features.init.planning.reading import ANSWERS_FILE, format_answers_file, load_answers
 from holdfast.features.init.planning.units import slugify
+from holdfast.features.init.project.folder import read_project
 
 WORDPRESS = Path(__file__).parents[2] / "demo-files/wordpress"
 # The files of the sample application for each runtime. {root} stands for the document root.
@@ -45,6 +47,10 @@ SAMPLE_FILES = {
 }
 # A lab is suggested only for a cluster with at most this many hosts.
 MAX_LAB_HOSTS = 6
+# Hidden files, documents, keys, dumps and Holdfast's own files. They do not make a folder a project.
+_NO_CODE = re.compile(
+    r"(?i)(.*/)?(\..*|licen[cs]e|readme|design\.html|.*\.(md|txt|pdf|ya?ml|key|token|known_hosts|sql|gz|dump))"
+)
 
 
 def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_servers: Servers | None) -> bool:
@@ -57,6 +63,13 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     must_keep_file = file.exists() and (was_applied or not is_unedited(cluster_text(file)))
     if (must_keep_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists, so init has left it as it is. Next: holdfast check")
+    if not answers and holds_code(file):
+        say(
+            "This folder has no project that init recognises, so nothing is written. Add a Dockerfile for "
+            "production, or name the folder of a static site with --static FOLDER (docs/how-to/from-folder.md). "
+            "For a sample application, run init in an empty folder."
+        )
+        return False
     if not answers:
         text = first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS))
         _write_cluster_file(file, text, DEFAULT_ANSWERS, given_servers)
@@ -86,6 +99,13 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     return not proposal.refusals
 
 
+def holds_code(file: Path) -> bool:
+    """Return whether the cluster file's folder is somebody's project. A cluster's subfolders do not count."""
+    has_cluster = (file.parent / CLUSTER_FILE).exists() or file.exists()
+    names = (name for name in read_project(file.parent).names if not (has_cluster and "/" in name))
+    return not all(map(_NO_CODE.fullmatch, names))
+
+
 def _save_answers(file: Path, answers: Answers) -> None:
     """Write the answers beside the cluster file, and also the default prices if there is no prices file yet.
 
@@ -107,8 +127,11 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
     refuse_foreign_state(file.parent)
     texts, folders = {file.name: add_stamp(text)}, app_folders(answers)
+    is_project = holds_code(file)
     for folder, app in folders.items():
-        if not (file.parent / folder).exists():
+        if is_project and not (file.parent / folder).exists():
+            say(f"This folder is a project, so {folder}/ gets no sample. Set `source` and the command to your own.")
+        elif not (file.parent / folder).exists():
             texts |= {
                 f"{folder}/{name}": sample for name, sample in _read_sample(app.software.sample, app.layout.root)
             }

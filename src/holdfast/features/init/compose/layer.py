@@ -12,9 +12,10 @@ from typing import Any
 from holdfast.config.fields import FieldError, check_command
 from holdfast.config.sources.project_folder import ProjectFolder, real_path
 from holdfast.config.validation.plain_secrets import has_secret
+from holdfast.features.init.compose.files import find_development_sign
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.roles import Application, health_url, runs_once
-from holdfast.features.init.compose.services import OUTSIDE_PROJECT, Mount, Service
+from holdfast.features.init.compose.services import OUTSIDE_PROJECT, Mount, Service, count_replicas
 from holdfast.features.init.compose.variables import SECRET_MARK, Variables
 
 Options = dict[str, Any]
@@ -28,7 +29,7 @@ _SIZE_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 
 _TRANSLATED_KEYS = re.compile(
     "image|build|command|entrypoint|environment|env_file|volumes|tmpfs|secrets|configs|ports|expose|healthcheck"
-    r"|profiles|mem_limit|deploy\.(resources\.limits\.memory|replicas)|x-.*"
+    r"|profiles|scale|mem_limit|deploy\.(resources\.limits\.memory|replicas)|x-.*"
 )
 _REASONS_BY_IGNORED_KEY = {
     "restart|deploy.restart_policy.*|depends_on|init|pull_policy|container_name|logging|stdin_open|tty": (
@@ -114,18 +115,12 @@ def layer_options(app: Application, settings: dict[str, str], project: Project) 
 def _image_options(service: Service, project: Project) -> Options:
     build, image = service.keys.get("build"), service.image
     if build:
-        build = {"context": build} if isinstance(build, str) else build
         context, build_file = project.folder / build.get("context", "."), build.get("dockerfile", "Dockerfile")
         if not project.reader.resolve(context) or not ProjectFolder(context).resolve(build_file):
             project.report.add(f"{service.name}.build", OUTSIDE_PROJECT, is_obstacle=not image)
         elif project.reader.find_file(context / build_file) or not image:
-            for key in sorted(build.keys() - {"context", "dockerfile"}):
-                project.report.add(
-                    f"{service.name}.build.{key}",
-                    "build options are not supported: move this setting into the Dockerfile",
-                )
-            project.report.add(f"{service.name}.build", "Podman needs the registry's name in each FROM line")
-            return {"source": project.relative_path(context), "image": os.path.normpath(build_file)}
+            options = {"source": project.relative_path(context), "image": os.path.normpath(build_file)}
+            return options | _build_options(service, project)
         else:
             project.report.add(f"{service.name}.build", f"{build_file} does not exist, so `image` is pulled instead")
     if not re.fullmatch(r"\w.*[^/:]", image) or "/:" in image:
@@ -142,25 +137,37 @@ def _image_options(service: Service, project: Project) -> Options:
     return {"image": f"docker://{re.sub(':[^:/]*@', '@', image).rstrip(':')}"}
 
 
+def _build_options(service: Service, project: Project) -> Options:
+    build, variables, place = service.keys["build"], project.variables, f"{service.name}.build"
+    if sign := find_development_sign(service, ProjectFolder(project.folder)):
+        project.report.add(service.name, f"it {sign}: use a Compose file for production", is_obstacle=True)
+    for key in sorted(build.keys() - {"context", "dockerfile", "target", "args"}):
+        project.report.add(f"{place}.{key}", "not supported: move this setting into the Dockerfile")
+    arguments = {}
+    for name, text in (build.get("args") or {}).items():
+        if (value := variables.look_up(name, {}) if text is None else text) is None:
+            continue
+        if SECRET_MARK.search(variables.hide_private(variables.hide(name, value))) or has_secret(value):
+            reason = "left out, because it may be a secret: add it to `build_args` or `build_secrets`"
+            project.report.add(f"{place}.args.{name}", reason, is_obstacle=True)
+        else:
+            arguments[name] = value
+    return {"build_target": build.get("target", ""), "build_args": arguments}
+
+
 def _choose_health_check(app: Application, report: Report) -> str:
     """Return the option ``health``: the path to request, or "tcp" to check only that the port is open."""
     url = health_url(app.main)
     if url and url.port == app.port:
         return url.path
-    if app.domain:
-        reason = (
-            "no HTTP check of the application's port was found, so `health` is set to /. "
-            "That path must answer with 2xx or 3xx"
-        )
-        report.add(f"{app.main.name}.healthcheck", reason)
-    elif "healthcheck" in app.main.keys:
+    if "healthcheck" in app.main.keys:
         report.add(f"{app.main.name}.healthcheck", "replaced with a check that the port is open")
-    return "/" if app.domain else "tcp"
+    return "tcp"
 
 
 def _is_single(service: Service) -> bool:
-    """Return whether Compose runs at most one instance, in which case running several may be unsafe."""
-    return service.keys.get("deploy", {}).get("replicas", "1") in ("0", "1")
+    """Return whether Compose runs only one instance, in which case running several may be unsafe."""
+    return count_replicas(service.keys) == 1
 
 
 def _memory_limit(service: Service) -> str:

@@ -123,10 +123,11 @@ class _Reader:
             first.setdefault("expose", [port[1]])
         return document | {"services": services}
 
-    def read_env_file(self, name: str, place: str, is_required: bool) -> dict[str, str]:
-        """Return the variables of a file; none, with an entry in the report, if it is not a file of the project."""
+    def read_env_file(self, entry: Keys, place: str, earlier: Mapping[str, str]) -> dict[str, str]:
+        """Return the variables of an entry of ``env_file``; none, and a report, if it is no file of the project."""
+        name, is_required = entry["path"], entry.get("required") != "false"
         if file := self.project.find_file(self.folder / name):
-            return self.variables.read_env_file(file)
+            return self.variables.read_env_file(file, earlier, is_raw=entry.get("format") == "raw")
         reason = f"{name} does not exist: its variables are missing"
         self.report.add(
             place, reason if self.project.resolve(self.folder / name) else OUTSIDE_PROJECT, is_obstacle=is_required
@@ -155,12 +156,10 @@ class _Reader:
         return self.variables.interpolate(node, {}, hides_all=is_text) if isinstance(node, str) else node
 
     def _resolve_extends(self, file: Path, document: Keys, name: str, depth: int) -> Keys:
-        """Return a service's keys, merged over those of the one that it extends. NAME=VALUE lists become mappings."""
-        keys = {key: value for key, value in document["services"][name].items() if value is not None}
-        for key in keys.keys() & {"environment", "labels", "depends_on", "networks"}:
-            if isinstance(keys[key], list):
-                entries = (entry.partition("=") for entry in keys[key])
-                keys[key] = {label: text if separator else None for label, separator, text in entries}
+        """Return a service's keys, merged over those of the one that it extends."""
+        keys = _normalize(
+            document["services"][name], os.path.relpath(file.absolute().parent, self.folder) if depth else "."
+        )
         if not (base := keys.pop("extends", None)):
             return keys
         if depth >= MAX_EXTENDS_DEPTH:
@@ -179,7 +178,7 @@ def read_services(
     """Return the active services of Compose files. Later files override earlier ones. Raises KnownError."""
     reader = _Reader(project, files[0].absolute().parent, variables, report)
     if os.path.lexists(reader.folder / ".env") and not (reader.folder / ".env").is_dir():
-        variables.values = reader.read_env_file(".env", ".env", is_required=True) | variables.values
+        variables.values = reader.read_env_file({"path": ".env"}, ".env", {}) | variables.values
     document: Keys = {}
     for file in files:
         document = _merge(document, reader.load(file))
@@ -190,6 +189,40 @@ def read_services(
     for name in sorted(variables.shell_names):
         report.add(f"${name}", "taken from your shell: check that the project should have it")
     return services
+
+
+def _normalize(definition: Keys, folder: str) -> Keys:
+    """Return a service's keys in their long forms, which can be merged. Its paths start at ``folder``."""
+
+    def rebase(path: str) -> str:
+        return path if folder == "." or path.startswith(("/", "~")) else f"./{os.path.normpath(Path(folder, path))}"
+
+    def rebase_mount(entry: Any) -> Any:
+        if isinstance(entry, str):
+            return re.sub(r"^\.[^:]*(?=:)", lambda match: rebase(match[0]), entry)
+        return entry | {"source": rebase(entry["source"])} if entry.get("type") == "bind" else entry
+
+    keys = {key: value for key, value in definition.items() if value is not None}
+    keys |= {key: [] for key in ("command", "entrypoint") if key in definition and key not in keys}
+    keys |= {key: _as_mapping(keys[key]) for key in keys.keys() & {"environment", "labels", "depends_on", "networks"}}
+    keys |= {key: _as_list(keys[key]) for key in keys.keys() & {"env_file", "tmpfs"}}
+    if "env_file" in keys:
+        entries = ({"path": entry} if isinstance(entry, str) else entry for entry in keys["env_file"])
+        keys["env_file"] = [entry | {"path": rebase(entry["path"])} for entry in entries]
+    if "volumes" in keys:
+        keys["volumes"] = list(map(rebase_mount, keys["volumes"]))
+    if "build" in keys:
+        build = keys["build"] = {"context": keys["build"]} if isinstance(keys["build"], str) else dict(keys["build"])
+        build |= {"context": rebase(build["context"])} if "context" in build else {}
+        build |= {"args": _as_mapping(build["args"])} if build.get("args") else {}
+    return keys
+
+
+def _as_mapping(value: Any) -> Any:
+    """Return a list of NAME=VALUE or NAME as a mapping, and anything else as it is."""
+    if not isinstance(value, list):
+        return value
+    return {name: text if separator else None for name, separator, text in (entry.partition("=") for entry in value)}
 
 
 def _to_texts(node: yamltext.Node) -> Any:
@@ -231,6 +264,9 @@ def _active_services(document: Keys, reader: _Reader) -> Iterator[Service]:
         if keys.get("profiles") and not set(keys["profiles"]) & set(active_profiles):
             report.add(f"{name}.profiles", "the service is left out; name its profile in COMPOSE_PROFILES to keep it")
             continue
+        if count_replicas(keys) == 0:
+            report.add(name, "the service is left out, because it has no replicas")
+            continue
         environment = _read_environment(name, keys, reader)
         # Of two mounts at one path, the later one counts.
         mounts = {mount.target: mount for mount in _read_mounts(keys, document, variables)}
@@ -240,6 +276,11 @@ def _active_services(document: Keys, reader: _Reader) -> Iterator[Service]:
         ports = {int(entry["container"]): entry["host"] or entry["container"] for entry in entries}
         private_ports = frozenset(ports) - open_ports
         yield Service(name, keys, environment, tuple(mounts.values()), ports, entrypoint, command, private_ports)
+
+
+def count_replicas(keys: Keys) -> int:
+    """Return how many containers of a service Compose starts."""
+    return int(keys.get("deploy", {}).get("replicas", keys.get("scale", "1")))
 
 
 def _split_command(command: str | list[str]) -> list[str]:
@@ -252,18 +293,16 @@ def _as_list(value: Any) -> list[Any]:
 
 def _read_environment(name: str, keys: Keys, reader: _Reader) -> dict[str, str]:
     environment, variables = dict[str, str](), reader.variables
-    for entry in _as_list(keys.get("env_file", [])):
-        if isinstance(entry, str):
-            path, is_required = entry, True
-        else:
-            path, is_required = entry["path"], entry.get("required") != "false"
-        values = reader.read_env_file(path, f"{name}.env_file", is_required)
+    for entry in keys.get("env_file", ()):
+        values = reader.read_env_file(entry, f"{name}.env_file", environment)
         environment |= {variable: variables.note_origin(variable, value) for variable, value in values.items()}
     for variable, text in keys.get("environment", {}).items():
         # A variable that is listed without a value takes it from the shell or from .env.
         value = variables.look_up(variable, {}) if text is None else text
         if value is not None:
             environment[variable] = variables.hide(variable, value)
+        else:
+            environment.pop(variable, None)
     return environment
 
 
@@ -293,7 +332,7 @@ def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[M
             target = entry["target"].partition(":")[0].rstrip("/")
             is_read_only = entry.get("read_only") == "true"
             yield Mount(key, entry.get("source") or "", target, is_read_only, entry.get("content"))
-    for entry in _as_list(keys.get("tmpfs", [])):
+    for entry in keys.get("tmpfs", ()):
         yield Mount("tmpfs", "", entry.partition(":")[0].rstrip("/"))
     for key, default_folder in (("secrets", "/run/secrets"), ("configs", "/")):
         for entry in keys.get(key, ()):

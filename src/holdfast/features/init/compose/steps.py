@@ -10,6 +10,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedSeq
 
 from holdfast.cli.terminal import say, show
+from holdfast.common.text import join_names
 from holdfast.config.errors import SpecError
 from holdfast.config.sources.project_folder import STATE_FOLDER, ProjectFolder, file_id, real_path
 from holdfast.config.sources.tree import is_excluded
@@ -51,11 +52,12 @@ def translate_compose_files(
     exists.
     """
     reader = _find_project(compose_files[0], file)
-    translation = translate(_with_override(compose_files, reader), reader, file.parent, domain, os.environ)
+    say(f"reading {join_names([str(name) for name in compose_files])}")
+    translation = translate(compose_files, reader, file.parent, domain, os.environ)
     for name, options in translation.layers.items():
         if "source" in options:
             project = read_project(file.parent / options["source"])
-            exclude = project.list_exclusions()
+            exclude = project.list_exclusions(options["image"])
             exclude += [
                 anchor_pattern(path[1:]) for path in options.get("exclude", ()) if not is_excluded(path[1:], exclude)
             ]
@@ -105,15 +107,6 @@ def _find_project(compose_file: Path, file: Path) -> ProjectFolder:
     return ProjectFolder(cluster_folder if folder.is_relative_to(cluster_folder) else folder, private)
 
 
-def _with_override(files: Sequence[Path], reader: ProjectFolder) -> Sequence[Path]:
-    """If only one file is given, add its override file (compose.override.yaml), as Compose does."""
-    override = files[0].with_name(f"{files[0].stem}.override{files[0].suffix}")
-    if len(files) > 1 or not reader.find_file(override.absolute()):
-        return files
-    say(f"reading {override} too")
-    return (*files, override)
-
-
 def _store_secrets(file: Path, values: Mapping[tuple[str, str], str]) -> None:
     if values:
         vault = Vault.beside(file)
@@ -134,7 +127,9 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
     layers = {name: _keep_sqlite_local(name, options, first_app_host) for name, options in layers.items()}
     if any("shared" in options.get("volumes", {}).values() for options in layers.values()):
         layers["files"] = {"kind": "files"}
-    has_data = any(options["kind"] in ("database", "files") or "volumes" in options for options in layers.values())
+    has_data = any(
+        options["kind"] == "database" or options.keys() & {"volumes", "files"} for options in layers.values()
+    )
     if has_data:
         layers["backup"] = {"kind": "backup"}
     if has_data and offsite:
@@ -153,6 +148,8 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
 def _keep_sqlite_local(name: str, options: Options, host: str) -> Options:
     """Return a layer's options; if it would keep SQLite on a shared volume, with one host and local volumes."""
     volumes = options.get("volumes", {})
+    if "local" in options or "local" in volumes.values():
+        return options | {"hosts": [host]}
     shared = [path for path, kind in volumes.items() if kind == "shared"]
     environment = {variable: str(value) for variable, value in options.get("environment", {}).items()}
     if not find_sqlite_variable(environment, shared, shared):

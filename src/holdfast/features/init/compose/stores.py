@@ -7,6 +7,7 @@ from typing import Any
 
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.services import Service
+from holdfast.features.init.compose.variables import Variables
 
 PROXY = re.compile(
     r"nginx(-proxy|-unprivileged|-proxy-manager)?|openresty|traefik|caddy(-docker-proxy)?|haproxy|swag|certbot"
@@ -88,6 +89,7 @@ class Store:
     service: Service
     engine: Engine
     layer: str
+    variables: Variables
 
     @property
     def parts(self) -> tuple[str, ...]:
@@ -104,10 +106,10 @@ class Store:
         values = [value for name, value in self.service.environment.items() if pattern.fullmatch(name)]
         # Redis takes its password as an argument of its command.
         defaults = {"PORT": [self.engine.port], "USER": ["root", "postgres"], "PASSWORD": self.service.command}
-        return bool(text) and text in (*values, *defaults.get(part, ()))
+        return bool(text) and not {*values, *defaults.get(part, ())}.isdisjoint(self.variables.list_equal(text))
 
 
-def find_stores(services: Sequence[Service]) -> list[Store]:
+def find_stores(services: Sequence[Service], variables: Variables) -> list[Store]:
     """Return the services that one of Holdfast's engines replaces."""
     stores: list[Store] = []
     for service in services:
@@ -115,7 +117,7 @@ def find_stores(services: Sequence[Service]) -> list[Store]:
         is_client = any(service.depends_on(other) and other.program == service.program for other in services)
         if (engine := _find_engine(service)) and not is_client:
             number = sum(store.engine.kind == engine.kind for store in stores) + 1
-            stores.append(Store(service, engine, f"{engine.kind}{number if number > 1 else ''}"))
+            stores.append(Store(service, engine, f"{engine.kind}{number if number > 1 else ''}", variables))
     return stores
 
 

@@ -81,7 +81,8 @@ def _translate(
     folder, report = files[0].absolute().parent, Report()
     variables = Variables({**shell, "PWD": "."})
     services = read_services(files, reader, variables, report)
-    project, stores = Project(reader, folder, cluster_folder, services, variables, report), find_stores(services)
+    project = Project(reader, folder, cluster_folder, services, variables, report)
+    stores = find_stores(services, variables)
     public, internal = find_applications(
         [service for service in services if all(service is not store.service for store in stores)], report
     )
@@ -320,11 +321,23 @@ def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> tuple[l
             for path in project.files.keys() & options["settings"].values():
                 project.files[path] = project.files[path].replace(mark, f"@@{name}@@")
             sharing_layers = [other for other in layers if other != layer and label in marks[other]]
+            equal_labels = {equal.strip("«»") for equal in project.variables.list_equal(mark)}
+            twins = [
+                f"{each} of {other}"
+                for other in layers
+                if other != layer
+                for each in marks[other]
+                if each in equal_labels
+            ]
             command = f"holdfast secret set {name} --app {layer}"
             if label in project.variables.file_values:
                 values[layer, name] = project.variables.file_values[label]
             elif sharing_layers:
                 commands.append(f"{command}    # the same value as for {', '.join(sharing_layers)}")
+            elif twins:
+                commands.append(
+                    f"{command}    # in Compose it equals {', '.join(twins)}; keep that if they must agree"
+                )
             elif label.endswith("_VALUE") or THIRD_PARTY_SECRET.fullmatch(label) or _SPECIAL_FORMAT.fullmatch(label):
                 commands.append(f"{command}    # the value of {label.removesuffix('_VALUE')} in Compose")
             else:

@@ -80,7 +80,7 @@ class Variables:
         self.shell_names: set[str] = set()
         self.files: list[Path] = []
         self.file_values: dict[str, str] = {}
-        self._marks_by_secret: dict[str, str] = {}
+        self._marks_by_secret: dict[str, dict[str, str]] = {}
         self._marks_by_private_value: dict[str, str] = {}
         self._interpolated_chars = 0
 
@@ -119,23 +119,30 @@ class Variables:
         return (value for name, value in settings if not _PLAIN_SETTING.fullmatch(f"{name}={value}"))
 
     def hide(self, name: str, value: str) -> str:
-        """Return a variable's value, or a mark if it is a secret. Equal secrets get the same mark."""
+        """Return a variable's value, or a mark if it is a secret. Two variables stay two, even with one value."""
         words = _ORDINARY_WORD.sub("word", name)
         has_secret_name = is_secret(words, "any value") or _SECRET_NAME.fullmatch(words)
         is_password = has_secret_name or _LONG_SECRET.match(f"{words}={value}")
         if not is_password or _HARMLESS_VALUE.fullmatch(value) or is_upstream(name, value):
             return value
         label = re.sub(r"\W", "_", name.upper())
-        if f"«{label}»" in self._marks_by_secret.values():
-            label += f"_{len(self._marks_by_secret)}"
-        return self._marks_by_secret.setdefault(value, f"«{label}»")
+        taken_marks = [mark for marks in self._marks_by_secret.values() for mark in marks.values()]
+        if f"«{label}»" in taken_marks:
+            label += f"_{len(taken_marks)}"
+        return self._marks_by_secret.setdefault(value, {}).setdefault(name, f"«{label}»")
+
+    def list_equal(self, text: str) -> list[str]:
+        """Return the marks of all secrets with the same value as the mark ``text``; for other text, just that."""
+        return next(
+            (list(marks.values()) for marks in self._marks_by_secret.values() if text in marks.values()), [text]
+        )
 
     def hide_known(self, text: str) -> str:
         """Replace the known secrets in ``text`` with their marks, except short words that may mean something else."""
-        for value, mark in self._marks_by_secret.items():
+        for value, marks in self._marks_by_secret.items():
             may_be_ordinary_word = len(value) < 8 or re.fullmatch("[a-z_-]{,15}", value)
             if not may_be_ordinary_word:
-                text = text.replace(value, mark)
+                text = text.replace(value, next(iter(marks.values())))
         return text
 
     def look_up(self, name: str, defaults: Mapping[str, str]) -> str | None:
@@ -189,14 +196,19 @@ class Variables:
 
         return _EXPRESSION.sub(expand, text)
 
-    def read_env_file(self, file: Path) -> dict[str, str]:
-        """Return the variables of an ``.env`` file, as Compose reads them. Raises KnownError.
+    def read_env_file(
+        self, file: Path, earlier: Mapping[str, str] | None = None, is_raw: bool = False
+    ) -> dict[str, str]:
+        """Return ``earlier`` and the variables of an ``.env`` file, as Compose reads them. Raises KnownError.
 
         python-dotenv reads another dialect: it expands variables in single quotes, but no ``$NAME`` without braces,
         and has no escape for the dollar sign.
         """
         self.files.append(file)
-        values: dict[str, str] = {}
+        values = dict(earlier or {})
+        if is_raw:
+            assignments = re.findall(r"(?m)^\s*([^#\s=]+)=(.*?)\r?$", cluster_text(file))
+            return values | {name: self.hide(name, value) for name, value in assignments}
         for statement in _read_statements(file):
             name = statement["name"]
             if statement["single"] is not None:

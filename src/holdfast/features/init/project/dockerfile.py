@@ -1,128 +1,180 @@
-"""Plan how to run the image that a project's Dockerfile builds."""
+"""Choose a project's Dockerfile for production, and plan how to run its image."""
 
+import posixpath
 import re
-import shlex
-from functools import partial
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 
-from holdfast.features.init.project.folder import SHARED_FILE_WRITE_MS, Plan, Project
-from holdfast.features.init.project.stores import add_stores
-from holdfast.features.init.project.variables import connect_variables, find_variables, read_examples
+from holdfast.config.sources.tree import is_excluded
+from holdfast.features.init.development import (
+    DEVELOPMENT_COMMAND,
+    DEVELOPMENT_NAME,
+    DEVELOPMENT_SETTING,
+    PRODUCTION_NAME,
+)
+from holdfast.features.init.instructions import Stage, read_stages
+from holdfast.features.init.project.folder import (
+    IMAGE_FILE,
+    MANIFESTS,
+    SOURCE_FILES,
+    Plan,
+    Project,
+    Question,
+    read_project,
+)
+from holdfast.features.init.project.processes import read_procfile
+from holdfast.features.init.project.program import plan_program
 
-_MANIFESTS = r"requirements.*\.txt|pyproject\.toml|Pipfile|package\.json|go\.mod|Gemfile|Cargo\.toml|pom\.xml"
-_SOURCE_FILES = r".*\.([cm]?[jt]s|go|php|py|rb|rs)|config/.*\.yml"
-# Base images that listen on a port without the Dockerfile saying so.
-_WEB_SERVER_IMAGE = re.compile(r"(?i)FROM \S*(nginx|httpd|apache|caddy)(?!-unprivileged)")
-_VARIABLE = re.compile(r"(?<!\\)\$(?:(\w+)|\{(\w+)(?:(:?[-+])([^{}]*))?\})")
-
-
-def plan_dockerfile(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project has a Containerfile or a Dockerfile; return whether one was found."""
-    name = next((name for name in ("Containerfile", "Dockerfile") if name in project.names), "")
-    if not name:
-        return False
-    # Remove comments, and join continued lines.
-    text = re.sub(r"(?m)^\s*#.*\n|\\\r?\n", " ", project.read(name))
-    last_stage = _expand_last_stage(text)
-    plan.found.append(f"A {name}. One of the servers builds it, and needs access to the base image's registry.")
-    plan.app["image"] = name
-    _plan_port(plan, last_stage)
-    _plan_health(plan, last_stage)
-    pip_commands = " ".join(re.findall(r"pip3? install.*", text))
-    # Any word in these texts may be the name of a dependency.
-    dependencies = set(re.findall(r"[\w-]+", f"{project.read_all(_MANIFESTS)} {pip_commands}".lower()))
-    if re.search(r"(?im)^ENV .*sqlite", last_stage):
-        dependencies.add("sqlite")
-    add_stores(plan, dependencies)
-    connect_variables(plan, find_variables(project.read_all(_SOURCE_FILES)) | set(read_examples(project)))
-    if "database" in plan.layers:
-        plan.assumed.append("The image migrates its database when it starts. If not, add `before_release: COMMAND`.")
-    if paths := _find_volumes(plan, last_stage):
-        plan.app |= {"volumes": dict.fromkeys(paths, "shared"), "single": "database" not in plan.layers}
-        plan.found.append(
-            f"The volumes {', '.join(paths)}. All servers share them, which is slow for many small files: writing "
-            f"one takes about {SHARED_FILE_WRITE_MS} ms."
-        )
-    if plan.app.get("single"):
-        plan.assumed.append("The image keeps its data in files, so only one server at a time may run it.")
-    return True
+_FILE_NAME = re.compile(r"([\w.-]+/){0,3}(?i:(Docker|Container)file([._-][\w.-]+)?|[\w.-]+\.Dockerfile)")
+_USUAL_PLACE = re.compile(r"((\.?docker|build|container|deploy(ment)?|packag(e|ing))/)*(Docker|Container)file")
+_OTHER_FILE = re.compile(r"(.*/)?(vendor|docs?|examples?|\.(?!docker)[^/]+)/.*|.*\.(dockerignore|md|j2|template)")
+_SERVICE_IMAGE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|redis|mongo|elasticsearch)([:@].*)?")
+# Base images that listen on port 80 without the Dockerfile saying so.
+_WEB_SERVER_IMAGE = re.compile(r"nginx(?!-unprivileged)|httpd|apache|caddy")
+# Ports of SSH, mail, TLS, databases, debuggers and metrics.
+_OTHER_PORTS = (22, 25, 443, 2019, 2222, 3306, 5432, 6379, 8443, 9090, 9229)
 
 
-def _expand_last_stage(text: str) -> str:
-    """Return the instructions that make the final image, with the values of ARG and ENV in place of their names.
+@dataclass(frozen=True, slots=True)
+class Dockerfile:
+    """A Dockerfile with the ``stage`` to build, in the folder ``context``. ``fault`` says why it cannot be used."""
 
-    A variable that the file does not set stays as it is: the base image may set it.
-    """
-    global_arguments: dict[str, str] = {}
-    stages: dict[str, tuple[dict[str, str], list[str]]] = {}
-    variables, lines = global_arguments, list[str]()
-    for keyword, arguments in re.findall(r"(?m)^\s*(\w+)[ \t]+(.*)", text):
-        instruction = keyword.upper()
-        scope = global_arguments if instruction == "FROM" else variables
-        expanded = _VARIABLE.sub(partial(_expand, scope), arguments)
-        words = [word for word in _split_words(expanded) if not word.startswith("--")] or [""]
-        if instruction == "FROM":
-            base_variables, base_lines = stages.get(words[0].lower(), ({}, []))
-            variables, lines = dict(base_variables), list(base_lines)
-            if len(words) > 1:
-                stages[words[-1].lower()] = variables, lines
-        elif instruction == "ENV" and "=" not in words[0]:
-            variables[words[0]] = " ".join(words[1:])
-        elif instruction in ("ARG", "ENV"):
-            for name, equals_sign, value in (word.partition("=") for word in words):
-                if equals_sign or name in global_arguments:
-                    variables[name] = value if equals_sign else global_arguments[name]
-        lines.append(f"{instruction} {expanded}")
-    return "\n".join(lines)
+    name: str
+    stage: Stage
+    is_last_stage: bool
+    context: str
+    fault: str
 
 
-def _expand(variables: dict[str, str], match: re.Match[str]) -> str:
-    value, operator = variables.get(match[1] or match[2]), match[3] or ""
-    is_set = bool(value) if operator.startswith(":") else value is not None
-    if operator.endswith("+"):
-        return match[4] if is_set else ""
-    if operator and not is_set:
-        return match[4]
-    return match[0] if value is None else value
+def list_dockerfiles(project: Project) -> list[Dockerfile]:
+    """Return the project's own Dockerfiles, the most likely one for production first."""
+    names = (name for name in project.names if _FILE_NAME.fullmatch(name) and not _OTHER_FILE.fullmatch(name))
+    return [_read_dockerfile(project, name) for name in sorted(names, key=_rank) if name != IMAGE_FILE]
 
 
-def _split_words(arguments: str) -> list[str]:
-    """Return the words of an instruction, which may be a JSON list."""
-    if arguments.startswith("["):
-        return re.findall(r'"([^"]*)"', arguments)
-    try:
-        return shlex.split(arguments)
-    except ValueError:
-        return arguments.split()
+def _rank(name: str) -> tuple[bool, int, bool]:
+    is_plain = posixpath.basename(name) in ("Dockerfile", "Containerfile")
+    return not PRODUCTION_NAME.search(name), name.count("/"), not is_plain
 
 
-def _find_volumes(plan: Plan, last_stage: str) -> list[str]:
-    """Return the paths of the volumes. One that cannot be worked out becomes an obstacle."""
-    paths = []
-    for arguments in re.findall(r"(?m)^VOLUME (.*)", last_stage):
-        for word in _split_words(arguments):
-            if re.fullmatch(r"[\w./@-]+", word):
-                paths.append(f"/{word.strip('/')}")
-            else:
-                plan.obstacles.append(f"The path of `VOLUME {word}` is unclear: add it to `volumes` yourself.")
-    return paths
+def _read_dockerfile(project: Project, name: str) -> Dockerfile:
+    stages = read_stages(project.read(name))
+    stage, folder = stages[-1], posixpath.dirname(name)
+    if _is_for_development(stage):
+        stage = next((other for other in reversed(stages) if PRODUCTION_NAME.search(other.name)), stage)
+    sources = list(_list_sources(stages, stage))
+    own_manifest = project.find(f"{re.escape(folder)}/({MANIFESTS})")
+    contexts = (folder, "") if own_manifest else ("", folder)
+    missing = {each: [path for path in sources if not _covers(each, path, project.names)] for each in contexts}
+    context = min(contexts, key=lambda context: len(missing[context]))
+    code = project.find(f"(.*/)?({MANIFESTS})|{SOURCE_FILES}")
+    copies_code = any(_covers(context, path, code) for path in sources) or "--mount" in project.read(name)
+    env_files = [path for path in sources if re.fullmatch(r"(.*/)?\.env(\.(local|production))?", path)]
+    fault = ""
+    if stage.error:
+        fault = f"Docker would refuse it: {stage.error}"
+    elif DEVELOPMENT_NAME.search(name.replace("_", "-")) or _is_for_development(stage):
+        fault = "it is meant for development"
+    elif not stage.base or _SERVICE_IMAGE.fullmatch(stage.base):
+        fault = "it builds no web application"
+    elif "fpm" in stage.base and stage.find_last("CMD") in ("", "php-fpm") and "nginx" not in project.read(name):
+        fault = "its image speaks FastCGI instead of HTTP"
+    elif env_files:
+        fault = f"it copies {env_files[0]}, whose passwords stay on this computer"
+    elif missing[context]:
+        fault = f"it copies {missing[context][0]}, which must be built or created first"
+    elif not copies_code and project.find(MANIFESTS):
+        fault = "it does not copy the project's code"
+    return Dockerfile(name, stage, stage is stages[-1], context, fault)
 
 
-def _plan_port(plan: Plan, last_stage: str) -> None:
-    exposed = re.search(r"""(?m)^EXPOSE ["']?(\d{1,5})\b""", last_stage)
-    port = exposed[1] if exposed else ""
-    if not port and (option := re.search(r"""(?m)^CMD .*(?:0\.0\.0\.0:|--port[=", ]+)(\d{1,5})\b""", last_stage)):
-        port = option[1]
-    if port or _WEB_SERVER_IMAGE.match(last_stage):
-        plan.app["port"] = int(port) if port else 80
-        plan.found.append(f"The port {plan.app['port']}.")
-    else:
-        plan.assumed.append("The image listens on the port in the variable PORT. If not, set `port`.")
+def _is_for_development(stage: Stage) -> bool:
+    settings = (f"{name}={value}" for name, value in stage.variables.items())
+    has_sign = DEVELOPMENT_NAME.search(stage.name) or DEVELOPMENT_COMMAND.search(stage.command)
+    return bool(has_sign) or any(map(DEVELOPMENT_SETTING.fullmatch, settings))
 
 
-def _plan_health(plan: Plan, last_stage: str) -> None:
-    check = re.search(r"(?m)^HEALTHCHECK .*http://(?:localhost|127\.0\.0\.1)[^/\s]*(/[\w/.-]*+)(?!\$)", last_stage)
-    plan.app["health"] = check[1] if check else "/"
-    if check:
-        plan.found.append(f"The health path {check[1]}.")
-    else:
-        plan.assumed.append("The page / answers 2xx or 3xx while the image is healthy. If not, set `health`.")
+def _list_sources(stages: list[Stage], target: Stage) -> Iterator[str]:
+    """Yield the paths that the stages copy from the context, except for other stages that are for development."""
+    for stage in (stage for stage in stages if stage is target or not DEVELOPMENT_NAME.search(stage.name)):
+        for instruction in stage.instructions:
+            if instruction.name in ("COPY", "ADD") and "--from" not in " ".join(instruction.flags):
+                yield from (word for word in instruction.args[:-1] if not re.search(r"://|^<<|\$|^git@", word))
+
+
+def _covers(context: str, path: str, names: Iterable[str]) -> bool:
+    """Return whether a source of COPY takes one of the files. A wildcard may match nothing, so its folder counts."""
+    pattern = posixpath.normpath(posixpath.join("/", context, path.lstrip("/")))
+    pattern = re.sub(r"/[^/]*[*?[].*", "", pattern).rstrip("/")
+    return not pattern or any(is_excluded(name, (pattern,)) for name in names)
+
+
+def plan_dockerfile(project: Project, plan: Plan) -> None:
+    """Fill in the plan for a project that has a usable Dockerfile, or whose user has named one."""
+    dockerfile = _choose_dockerfile(project, plan)
+    stage = dockerfile.stage
+    plan.found.append(f"{dockerfile.name}. A server builds it, and needs access to the base image's registry.")
+    plan.app |= {"image": dockerfile.name, "build_context": dockerfile.context}
+    if not dockerfile.is_last_stage:
+        plan.app["build_target"] = stage.name
+    if dockerfile.fault:
+        plan.obstacles.append(f"{dockerfile.name} cannot be used: {dockerfile.fault}.")
+    if project.find(f"{re.escape(dockerfile.context)}/({MANIFESTS})"):
+        project = read_project(project.folder / dockerfile.context)
+    plan.work_dir = posixpath.join("/", *stage.list_words("WORKDIR"))
+    plan.image_variables = stage.variables
+    scripts = (name for name in project.names if posixpath.basename(name) in re.split(r"[\s/]", stage.command))
+    start = "\n".join((stage.command, *map(project.read, scripts)))
+    if re.search(r"\b(npm|pnpm|yarn|bun)\b", start):
+        start += "".join(f"\n{text}" for name, text in project.scripts.items() if name.removeprefix("pre") in start)
+    _plan_port(plan, stage, start)
+    procfile = read_procfile(project)
+    if stage.command and procfile.pop("web", ""):
+        plan.assumed.append("The image's own command counts, instead of `web` in the Procfile.")
+    if procfile.keys() - {"release"} and stage.find_last("ENTRYPOINT") and not stage.find_last("CMD"):
+        plan.obstacles.append("The image's ENTRYPOINT gets the workers' commands as arguments. Make it a CMD.")
+    plan_program(project, plan, procfile, start, list(_list_volumes(plan, stage)))
+
+
+def _choose_dockerfile(project: Project, plan: Plan) -> Dockerfile:
+    usable = [dockerfile for dockerfile in list_dockerfiles(project) if not dockerfile.fault]
+    names, doubt = [dockerfile.name for dockerfile in usable], ""
+    is_alone = len(set(map(posixpath.dirname, names))) == 1
+    if len(names) > 1 and (_rank(names[0]) == _rank(names[1]) or (not is_alone and "/" in names[0])):
+        doubt = f"The project has several Dockerfiles: {', '.join(names)}."
+    elif usable and usable[0].context:
+        doubt = f"{names[0]} builds only what is in its folder, which may not be the whole site."
+    elif usable and not (_USUAL_PLACE.fullmatch(names[0]) or PRODUCTION_NAME.search(names[0])):
+        doubt = f"Its name does not show whether {names[0]} builds the site."
+    name = plan.choose(Question("dockerfile", "Which Dockerfile builds the site?", next(iter(names), ""), doubt))
+    return _read_dockerfile(project, posixpath.normpath(name))
+
+
+def _list_volumes(plan: Plan, stage: Stage) -> Iterator[str]:
+    """Yield the paths of the volumes. One that cannot be worked out becomes an obstacle."""
+    for word in stage.list_words("VOLUME"):
+        if re.fullmatch(r"[\w./@-]+", word):
+            yield posixpath.normpath(f"/{word.strip('/')}")
+        else:
+            plan.obstacles.append(f"The path of `VOLUME {word}` is unclear: add it to `volumes` yourself.")
+
+
+def _plan_port(plan: Plan, stage: Stage, start: str) -> None:
+    """Set the port and the health check. ``start`` is the image's command, with the scripts that it runs."""
+    exposed = [word for word in stage.list_words("EXPOSE") if re.fullmatch(r"\d{1,5}(/tcp)?", word)]
+    ports = list(dict.fromkeys(int(word.removesuffix("/tcp")) for word in exposed))
+    ports = [port for port in ports if port not in _OTHER_PORTS] or ports
+    pattern = r"http://(?:localhost|127\.0\.0\.1)(?::(\d{1,5}))?[^/\s]*(/[\w/.-]*+)(?!\$)"
+    check = re.search(pattern, stage.find_last("HEALTHCHECK"))
+    named = re.findall(r"(?:0\.0\.0\.0:|--port[= ]|-b :|--bind :)(\d{1,5})\b", stage.command if ports else start)
+    if check and check[1]:
+        named.insert(0, check[1])
+    named += re.findall(r"^\d{1,5}$", stage.variables.get("PORT", ""))
+    ports = [int(port) for port in named if int(port) in ports or not ports][:1] or ports
+    if not ports and _WEB_SERVER_IMAGE.search(stage.base):
+        ports = [80]
+    doubt = f"The image exposes several ports: {', '.join(map(str, ports))}." if len(ports) > 1 else ""
+    if not ports and not re.search(r"\$\{?PORT|gunicorn", start):
+        doubt = "The image names no port. Any port will do if it reads the variable PORT."
+    port = plan.choose_port(ports[0] if ports else 8000, doubt)
+    plan.app["health"] = check[2] if check and check[1] in (None, str(port)) else "tcp"

@@ -2,14 +2,17 @@
 
 import json
 import os
+import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from holdfast.common.errors import KnownError
+from holdfast.common.errors import KnownError, UsageError
 from holdfast.config.errors import SourceError
+from holdfast.config.fields import quote_input
 from holdfast.config.sources.git_ignore import IgnoreRules
 from holdfast.config.sources.project_folder import IGNORED_NAMES, MAX_SOURCE_FILES, ProjectFolder, format_paths
 from holdfast.config.sources.tree import is_excluded
@@ -17,6 +20,7 @@ from holdfast.features.init.compose.layer import Options
 
 # These files are excluded from every release, because they hold a developer's passwords and data.
 PRIVATE_PATTERNS = (".env*", "*.sqlite", "*.sqlite3*")
+SAMPLE_ENV_FILE = r"\.?env(\.local)?[._-](example|sample|dist|template)|\.?(example|sample)\.env"
 # SQLite keeps the newest rows of a database in files whose names have these suffixes.
 _SQLITE_SUFFIXES = ("", "-wal", "-shm", "-journal")
 # A PHP site runs the code in its folder, though git often ignores what others wrote. Scripts are never sent as text.
@@ -24,12 +28,26 @@ _WORDPRESS_CODE = tuple(f"/wp-content/{name}" for name in ("languages", "mu-plug
 _PHP_CODE = ("*.php", "vendor", "/wp-admin", "/wp-includes", *_WORDPRESS_CODE)
 # Folders with third-party code, tests, documentation or build output. They do not show how the project runs.
 _IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
+_LOCK_FILE = re.compile(r".*([.-]lock(b|\.json|\.yaml)?|go\.sum|\.ruby-version|\.tool-versions)")
 _SQLITE_HEADER = "SQLite format 3\0"
 # GlusterFS needs this long to write a small file (docs/measured.md).
-SHARED_FILE_WRITE_MS = 13
+_SHARED_FILE_WRITE_MS = 13
+# The Dockerfile that `init` writes.
+IMAGE_FILE = "Dockerfile.holdfast"
+# The files that list dependencies, in all languages.
+MANIFESTS = (
+    r"(package|composer)\.json|requirements(?!.*(dev|test|doc))[\w./-]*\.txt|(pyproject|Cargo)\.toml|Pipfile|Gemfile"
+    r"|go\.mod|pom\.xml|build\.gradle(\.kts)?|mix\.exs|[\w.]+\.csproj"
+)
+# The files of languages whose dependencies `init` cannot read.
+UNKNOWN_CODE = r".*\.(c|cgi|clj|cpp|cr|dart|erl|hs|lua|ml|nim|pl|scala|swift|zig)"
+SOURCE_FILES = (
+    r"(?!(.*/)?(public|static)/|.*[._](test|spec|min)\.)"
+    r"(.*\.([cm]?[jt]sx?|prisma|go|php|py|rb|rs|exs?|java|kt|cs|properties)|(.*/)?(config|resources)/(packages/)?[\w-]+\.ya?ml)"
+)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Project:
     """A project's folder.
 
@@ -53,6 +71,40 @@ class Project:
             raise KnownError(f"{name} is not valid JSON: {error}") from None
         return document if isinstance(document, dict) else {}
 
+    def read_section(self, name: str, key: str) -> dict[str, str]:
+        """Return a mapping at the top of a JSON file, with its values as text. Raises KnownError."""
+        section = self.read_json(name).get(key)
+        return {entry: str(value) for entry, value in section.items()} if isinstance(section, dict) else {}
+
+    @cached_property
+    def scripts(self) -> dict[str, str]:
+        """The scripts of package.json."""
+        return self.read_section("package.json", "scripts")
+
+    @cached_property
+    def packages(self) -> set[str]:
+        """The Node packages that package.json names, also for development."""
+        return {
+            name for key in ("dependencies", "devDependencies") for name in self.read_section("package.json", key)
+        }
+
+    @cached_property
+    def dependencies(self) -> set[str]:
+        """The names of what the project and its parts need in production, among other words of their manifests."""
+        words = set[str]()
+        for name in self.find(rf"([\w.-]+/){{0,2}}({MANIFESTS})"):
+            if name.endswith("package.json"):
+                words.update(self.read_section(name, "dependencies"))
+            else:
+                text = re.sub(r"(?m)\0|#.*|^.*// indirect", "", self.read(name))
+                words.update(re.findall(r"[\w-]+", text.lower()))
+        return words
+
+    @cached_property
+    def code(self) -> str:
+        """The joined texts of the project's own source files, without the lines that are comments."""
+        return re.sub(r"(?m)^[ \t]*(#|//|\* ).*", "", self.read_all(SOURCE_FILES))
+
     def find(self, pattern: str) -> list[str]:
         """Return the project's own files whose whole path matches a regular expression."""
         return [name for name in self.names if re.fullmatch(pattern, name) and not _IRRELEVANT_FOLDER.match(name)]
@@ -70,17 +122,25 @@ class Project:
         candidates = self.find(r".*\.(db|sqlite3?)")
         return [name for name in candidates if self.read(name).startswith(_SQLITE_HEADER)]
 
-    def list_exclusions(self) -> list[str]:
-        """Return the patterns of the files that must stay on this computer, whatever the kind of project."""
+    def list_exclusions(self, image: str = "", needs_env: bool = False) -> list[str]:
+        """Return the patterns of the files that must stay on this computer, whatever the kind of project.
+
+        Samples of .env files are spared if the Dockerfile ``image`` names one, and .env itself with ``needs_env``.
+        """
         names = (name + suffix for name in self.list_databases() for suffix in _SQLITE_SUFFIXES)
-        databases = (name for name in names if not is_excluded(name, PRIVATE_PATTERNS))
-        return [*PRIVATE_PATTERNS, *map(anchor_pattern, (*self.local_paths, *databases))]
+        paths = [name for name in names if not is_excluded(name, PRIVATE_PATTERNS)]
+        patterns = list(PRIVATE_PATTERNS)
+        if needs_env or re.search(SAMPLE_ENV_FILE, self.read(image)):
+            patterns[:1] = [".env*.local"] if needs_env else [".env", ".env*.local"]
+            env_files = (name for name in self.names if is_excluded(name, PRIVATE_PATTERNS[:1]) and name != ".env")
+            paths += [name for name in env_files if not re.fullmatch(SAMPLE_ENV_FILE, posixpath.basename(name))]
+        return [*patterns, *map(anchor_pattern, (*self.local_paths, *paths))]
 
     def choose_ignored_files(self, options: Options, new_names: Iterable[str] = ()) -> tuple[list[str], str]:
         """Return the option ``include`` for an application's ``options``, and a note on what it leaves out, or "".
 
-        Included is what git ignores although the site needs it: PHP's code, what a Dockerfile names, and the files
-        ``new_names`` that `init` writes. Raises KnownError for a .gitignore file that is beyond the limits.
+        Included is what git ignores although the site needs it: PHP's code, lock files, what a Dockerfile names,
+        and the files ``new_names`` that `init` writes. Raises KnownError for a .gitignore file beyond the limits.
         """
         try:
             ignored_paths = ProjectFolder(self.folder, exclude=tuple(options["exclude"])).list_ignored_paths()
@@ -90,7 +150,11 @@ class Project:
             raise KnownError(f"nothing was written: {self.folder} {getattr(error, 'message', error)}") from None
         build_words = {word.strip("./") for word in re.findall(r"[\w./-]+", self.read(options.get("image", "")))}
         build_paths = {str(path) for word in build_words for path in (Path(word), *Path(word).parents[:20])}
-        include += [anchor_pattern(path) for path in ignored_paths if path in build_paths]
+        include += [
+            anchor_pattern(path) for path in ignored_paths if path in build_paths or _LOCK_FILE.fullmatch(path)
+        ]
+        if "static" in options and not options.get("build"):
+            include += [anchor_pattern(path) for path in ignored_paths if path == options["static"]]
         if "php" in options:
             ignored = set(ignored_paths)
             names = [name for name in self.names if ignored.intersection(map(str, (name, *Path(name).parents)))]
@@ -132,11 +196,28 @@ def _is_machine_specific(path: Path, folder: Path) -> bool:
     return os.path.lexists(path / "pyvenv.cfg")
 
 
+@dataclass(frozen=True, slots=True)
+class Question:
+    """A decision that is the user's, on a terminal or with the ``option`` of this name.
+
+    ``doubt`` says why the ``guess`` may well be wrong. Without ``choices``, the answer is free text.
+    """
+
+    option: str
+    text: str
+    guess: str
+    doubt: str = ""
+    choices: tuple[str, ...] = ()
+
+
 @dataclass(slots=True)
 class Plan:
     """How a project runs on a cluster.
 
     - ``addresses``: the host names or IP addresses at which visitors reach the site, the main one first.
+    - ``answers``: what the user has decided, by option. ``questions`` are all those that the plan depends on.
+    - ``work_dir`` and ``image_variables``: where the code is in an image, and what the image itself sets.
+    - ``needs_env``: whether .env holds the framework's defaults instead of a developer's passwords.
     - ``app``: the options of the application's layer, without ``environment``, ``secrets`` and ``exclude``.
     - ``layers``: the options of the other layers that it needs, by name.
     - ``new_files``: the texts of the files that adapt the project, by relative path.
@@ -145,6 +226,11 @@ class Plan:
     """
 
     addresses: tuple[str, ...]
+    answers: Mapping[str, str] = field(default_factory=dict)
+    questions: dict[str, Question] = field(default_factory=dict)
+    work_dir: str = ""
+    image_variables: dict[str, str] = field(default_factory=dict)
+    needs_env: bool = False
     app: Options = field(default_factory=dict)
     environment: dict[str, str] = field(default_factory=dict)
     secrets: list[str] = field(default_factory=list)
@@ -161,25 +247,74 @@ class Plan:
         """The address of the site's home page."""
         return f"https://{self.addresses[0]}"
 
+    @property
+    def has_own_image(self) -> bool:
+        """Whether the project's own Dockerfile builds the application."""
+        return str(self.app.get("image", IMAGE_FILE)) != IMAGE_FILE
+
+    @property
+    def has_mariadb(self) -> bool:
+        """Whether the database is MariaDB."""
+        return "engine" in self.layers.get("database", ())
+
+    @property
+    def open_questions(self) -> list[Question]:
+        """The questions that the user has not answered."""
+        return [question for option, question in self.questions.items() if option not in self.answers]
+
+    def choose(self, question: Question) -> str:
+        """Return the user's answer to a question, or else the guess. Raises UsageError if it is not a choice."""
+        self.questions[question.option] = question
+        answer = self.answers.get(question.option, question.guess)
+        if question.choices and answer not in question.choices:
+            choices = " or ".join(question.choices)
+            raise UsageError(f"--{question.option} {quote_input(answer)}: for this project, choose {choices}")
+        return answer
+
+    def choose_port(self, guess: int, doubt: str = "") -> int:
+        """Set and return the port on which the program listens. Raises UsageError."""
+        answer = self.choose(Question("port", "On which port does it serve HTTP?", str(guess), doubt))
+        if not re.fullmatch("[0-9]{1,5}", answer):
+            raise UsageError(f"--port {quote_input(answer)}: give a number, such as 8080")
+        self.app["port"] = int(answer)
+        return int(answer)
+
+    def choose_folders(self, guess: Iterable[str], doubt: str = "") -> list[str]:
+        """Return the folders in which the program keeps files. Raises UsageError."""
+        text = "In which folders does it keep uploads or other files?"
+        answer = self.choose(Question("uploads", text, ",".join(dict.fromkeys(guess)) or "none", doubt))
+        folders = [posixpath.normpath(word.strip()) for word in answer.split(",") if answer != "none"]
+        for folder in folders:
+            if not re.fullmatch(r"((^|/)\.?\w[\w.@ -]*)+", folder) or (folder[0] == "/" and not self.work_dir):
+                raise UsageError(f"--uploads {quote_input(folder)}: name folders inside the project, or none")
+        return list(dict.fromkeys(folders))
+
     def share_folder(self, project: Project, folder: str, local_folder: str = "") -> None:
         """Give all servers a folder for uploads. ``local_folder`` is its path in the project, if that differs."""
         local_folder = local_folder or folder
-        self.app.setdefault("files", []).append(folder)
-        self.layers["uploads"] = {"kind": "files"}
-        self.exclude.append(anchor_pattern(local_folder))
+        if self.work_dir:
+            folder = posixpath.join(self.work_dir, folder)
+            self.app.setdefault("volumes", {})[folder] = "shared"
+        else:
+            self.app.setdefault("files", []).append(folder)
+            self.layers["uploads"] = {"kind": "files"}
+        # A Dockerfile may copy the folder.
+        self.exclude += [] if self.has_own_image else [anchor_pattern(local_folder)]
         self.found.append(
-            f"Files in {local_folder}/. All servers share them. That is slow for many small files: writing one "
-            f"takes about {SHARED_FILE_WRITE_MS} ms."
+            f"Files in {local_folder}/. They are backed up. Writing to a shared folder takes about "
+            f"{_SHARED_FILE_WRITE_MS} ms for each file."
         )
         if count := project.count_files(local_folder):
             self.to_do.append(
-                f"{local_folder}/ is not deployed. Copy its files ({count:,}) after the first apply: "
+                f"{local_folder}/ is not kept in releases. Copy its files ({count:,}) after the first apply: "
                 f"holdfast app import --files {local_folder} --into {folder}"
             )
 
     def list_layers(self, project: Project) -> Mapping[str, Options]:
         """Return the options of the application and of the layers that it needs, each with its kind."""
-        exclude = list(dict.fromkeys((*project.list_exclusions(), *self.exclude)))
+        exclude = list(
+            dict.fromkeys((*project.list_exclusions(self.app.get("image", ""), self.needs_env), *self.exclude))
+        )
         options = {"kind": "app", "source": ".", "exclude": exclude, **self.app}
         options |= {"secrets": self.secrets, "environment": self.environment}
         include, note = project.choose_ignored_files(options, self.new_files)
@@ -194,4 +329,10 @@ class Plan:
         """Yield the heading and the sentences of each part of the report that is not empty."""
         sections = {"Found": self.found, "Assumed": self.assumed, "For you to do": self.to_do}
         sections["Will not work as it is"] = self.obstacles
+        sections["For you to decide"] = [
+            f"{question.doubt} {question.text} The guess is `{question.guess or 'none'}`. "
+            f"Run holdfast init again with --{question.option} {'|'.join(question.choices) or 'ANSWER'}"
+            for question in self.open_questions
+            if question.doubt
+        ]
         return ((heading, sentences) for heading, sentences in sections.items() if sentences)

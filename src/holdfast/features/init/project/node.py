@@ -1,214 +1,217 @@
-"""Plan how to build and run a Node project, based on the scripts in its package.json."""
+"""Plan a Node server or a static site, and build the assets of any project, from its package.json."""
 
+import posixpath
 import re
-from collections.abc import Collection, Iterator, Mapping
-from typing import Any
+import shlex
+from collections.abc import Iterator
 
 from holdfast.common.debian import STABLE
-from holdfast.core.contract.templates import render
-from holdfast.engines.app.recipes import node_version_conflict
-from holdfast.features.init.project.data_folders import plan_data_folders
-from holdfast.features.init.project.folder import Plan, Project
-from holdfast.features.init.project.stores import add_stores, select_stores
-from holdfast.features.init.project.variables import connect_variables, fill_variables, find_variables, read_examples
+from holdfast.engines.app.recipes import NODE_VERSIONS, node_version_conflict
+from holdfast.features.init.development import DEVELOPMENT_COMMAND
+from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question, anchor_pattern
+from holdfast.features.init.project.processes import read_procfile
+from holdfast.features.init.project.toolchain import Toolchain, find_version, plan_language
+from holdfast.features.init.project.variables import find_variables
 
-HEALTH_SCRIPT = "holdfast-health.cjs"
-_SOURCE_FILES = r"(?!public/|static/).*\.([cm]?[jt]sx?|prisma)"
+# The version for an image, if the project names none.
+DEFAULT_NODE = "22"
+_CODE_NAMES = {"hydrogen": "18", "iron": "20", "jod": "22", "krypton": "24", "*": "24"}
+# For each lock file: the package manager, its default version, and the arguments that install all that is locked.
+_MANAGERS = {
+    "pnpm-lock.yaml": ("pnpm", "10", "install --frozen-lockfile --prod=false"),
+    "package-lock.json": ("npm", "", "ci --include=dev --no-fund"),
+    "yarn.lock": ("yarn", "1", "install --frozen-lockfile --production=false"),
+    "bun.lock": ("bun", "1", "install --frozen-lockfile"),
+    "bun.lockb": ("bun", "1", "install --frozen-lockfile"),
+}
 _MAIN_FILES = ("server.js", "app.js", "index.js", "src/server.js", "src/app.js", "src/index.js")
-# The arguments for node that start each framework's production server, by the framework's package name.
-_SERVERS = {
-    "next": "node_modules/next/dist/bin/next start",
-    "nuxt": ".output/server/index.mjs",
-    "@sveltejs/adapter-node": "build",
-}
+# What these frameworks build. They come without a start script.
+_BUILT_SERVERS = {"nuxt": "node .output/server/index.mjs", "@sveltejs/adapter-node": "node build"}
 _NODE_SCRIPT = re.compile(r"(?:(?:cross-env )?NODE_ENV=\w+ )?(?:node|nodemon(?= [^-])) ([^&|;<>$`]+)")
-_DEVELOPMENT_SERVER = re.compile(r"\b(vite|react-scripts start|(ng|nx|vue-cli-service|webpack) serve|\w+ dev)\b")
-# Each tool's command for migrations, and a pattern for files that indicate that the project has migrations.
-_MIGRATIONS = {
-    "prisma": ("prisma migrate deploy", r".*prisma/migrations/.*"),
-    "drizzle-kit": ("drizzle-kit migrate", r".*meta/_journal\.json"),
-    "knex": ("knex migrate:latest", r"knexfile\.\w+"),
-    "sequelize-cli": ("sequelize db:migrate", r".*migrations/.*"),
+# Packages that compile a native library if no prebuilt one suits the server, and the tools that most of them use.
+_NATIVE_PACKAGE = re.compile(r"\b(prebuild-install|node-pre-gyp|sqlite3|bcrypt(?!js)|pg-native)\b")
+_FRONTEND_MANIFEST = r"((app|client|frontend|ui|web)/)?package\.json"
+# The output folder of each builder of static sites. Those that use vite come before it.
+_OUTPUT_FOLDERS = {
+    "@11ty/eleventy": "_site",
+    "@docusaurus/core": "build",
+    "@sveltejs/adapter-static": "build",
+    "gatsby": "public",
+    "astro": "dist",
+    "react-scripts": "build",
+    "@vue/cli-service": "dist",
+    "parcel": "dist",
+    "vite": "dist",
 }
-# Packages that download a prebuilt native library, or compile it if none suits the server. The first two are helper
-# tools that most such packages depend on.
-_NATIVE_PACKAGE = re.compile(r'"(prebuild-install|(@mapbox/)?node-pre-gyp|(better-)?sqlite3|bcrypt|pg-native)"')
-_HEALTH_ROUTE = re.compile(r"""\b(?:app|server|fastify)\.get\(\s*['"]((?:/api)?/(?:healthz?|healthcheck|live))['"]""")
-_SESSION_STORE = re.compile("connect-(?!flash)|.*-session-store|express-.*-session")
-# A URL that is built from variables, but has the engine's default port.
-_FIXED_DATABASE_PORT = re.compile(r"@\$\{[\w.]+\}:(5432|3306)/")
-_FIXED_PORT = re.compile(r"(?i)(?:\.listen\(\s*|\bport\s*=\s*)(\d{4,5})\b")
-_EXPOSED_PORT = re.compile(r"(?m)^EXPOSE +(\d{4,5})\b")
-_FRONTEND_MANIFEST = r"(app|client|frontend|ui|web)/package\.json"
+_SERVER_PACKAGE = re.compile(
+    r"express|fastify|koa|hono|next|nuxt|ws|socket\.io|@(nestjs|remix-run|hapi|adonisjs)/.*|@react-router/(node|serve)"
+    r"|@astrojs/(node|vercel|netlify|cloudflare)|@sveltejs/adapter-(?!static).*|@tanstack/\w+-start"
+)
+_OTHER_CODE = rf"{UNKNOWN_CODE}|.*\.(py|rb|php|go|rs|exs?|java|kt|cs)|_config\.yml|hugo\.\w+"
+_OWN_OUTPUT = re.compile(r"\b(outDir|outputDir|root|output)\s*:|--out|--dist-dir|BUILD_PATH")
+_ROUTER = re.compile(r"react-router(-dom)?|vue-router|@angular/router|@tanstack/\w+-router|@solidjs/router|wouter")
 
 
-def plan_node(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project is a Node server; return whether it is. Raises KnownError."""
-    package = project.read_json("package.json")
-    scripts, dependencies = _read_section(package, "scripts"), set(_read_section(package, "dependencies"))
-    all_dependencies = dependencies | set(_read_section(package, "devDependencies"))
-    if not package or not (command := _find_command(project, package, all_dependencies)):
-        return False
-    code = project.read_all(_SOURCE_FILES)
-    plan.found.append(f"Node, started with `{command}`.")
-    plan.environment["NODE_ENV"] = "production"
-    prisma_providers = set(re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', code))
-    add_stores(plan, dependencies | prisma_providers)
-    _plan_start(project, plan, command, code)
-    migration = _find_migration(project, scripts, all_dependencies) if "database" in plan.layers else ""
-    plan.app["before_release"] = migration
-    _plan_build(project, plan, package)
-    plan_data_folders(project, plan, code)
-    if "database" in plan.layers and not migration:
-        plan.assumed.append("The application creates its tables itself. If not, add `before_release: COMMAND`.")
-    example_names = set(read_examples(project))
-    variable_names = find_variables(code) | example_names
-    select_stores(plan, variable_names)
-    other_names = connect_variables(plan, variable_names)
-    if plan.secrets:
-        plan.assumed.append(
-            f"These keys get random values: {', '.join(plan.secrets)}. If one turns on a feature that you do not "
-            "want, such as logins, remove it from `secrets`."
+def choose_node(project: Project) -> str:
+    """Return the major version of Node that the project asks for; "" if Debian's fits."""
+    debian, text = NODE_VERSIONS[STABLE][0], project.read("package.json")
+    version = find_version(project, "node(?:js)?", ".nvmrc", ".node-version").partition(".")[0]
+    version = version or _CODE_NAMES.get(project.read(".nvmrc").strip().lower().removeprefix("lts/"), "")
+    is_too_old = bool(node_version_conflict(text, STABLE))
+    if version:
+        return version if int(version) != debian or is_too_old else ""
+    wanted = project.read_section("package.json", "volta") | project.read_section("package.json", "engines")
+    majors = []
+    for alternative in wanted.get("node", "").split("||"):
+        numbers = [int(number) for number in re.findall(r"(?<![\d.])\d{1,3}", alternative)] or [debian]
+        has_no_limit = alternative.strip().startswith(">") and len(numbers) == 1
+        highest = (
+            max(numbers[0] + 1, debian) if has_no_limit else numbers[-1] - bool(re.search(r"< *\d", alternative))
         )
-    fill_variables(plan, project, other_names & example_names)
-    if "next" in dependencies:
-        _plan_next_build(plan)
-    _report_limits(project, plan, dependencies, variable_names)
-    if "database" in plan.layers and dependencies & {"pg", "pg-promise"}:
-        # Many programs give the pg driver no port. It then reads PGPORT, or uses 5432, which is wrong in a cluster.
-        connect_variables(plan, ("PGPORT",))
-    return True
+        # Only the even versions are maintained for long.
+        majors += sorted(range(numbers[0], highest + 1) or [highest], key=lambda major: major % 2)[:1]
+        if numbers[0] <= debian <= highest and not is_too_old:
+            return ""
+    return str(max(majors))
 
 
-def _read_section(package: Mapping[str, Any], key: str) -> dict[str, str]:
-    section = package.get(key)
-    return {name: str(value) for name, value in section.items()} if isinstance(section, dict) else {}
+def _find_manager(project: Project, folder: str = "") -> tuple[str, str, str]:
+    """Return a folder's package manager, its package on npm ("" for npm itself), and the command that installs."""
+    named = re.match(r"(\w+)@(\d+[\d.]*\d|\d)", str(project.read_json(f"{folder}package.json").get("packageManager")))
+    locks = [lock for lock, manager in _MANAGERS.items() if not named or manager[0] == named[1]]
+    lock = next((lock for lock in locks if folder + lock in project.names), "")
+    name, version, arguments = _MANAGERS[lock or (locks[0] if named and locks else "package-lock.json")]
+    lock_text = project.read(folder + lock)
+    if old_format := re.match(r"lockfileVersion: '?([56])", lock_text):
+        version = str(int(old_format[1]) + 2)
+    version = named[2] if named and locks else "4" if "__metadata:" in lock_text else version
+    package = "" if name == "npm" else f"{name}@{version}"
+    if name == "yarn" and version.partition(".")[0] != "1":
+        package, arguments = f"@yarnpkg/cli-dist@{version}", "install --immutable"
+    if not lock:
+        arguments = re.sub(" --frozen-lockfile| --immutable", "", arguments).replace("ci ", "install ")
+    return name, package, f"{name} {arguments}"
 
 
-def _find_command(project: Project, package: Mapping[str, Any], dependencies: Collection[str]) -> str:
-    """Return the command that starts the server, or "". It avoids npm, which does not pass SIGTERM on to a script."""
-    scripts = _read_section(package, "scripts")
-    name = next((name for name in ("start:prod", "start") if name in scripts), "")
-    if match := _NODE_SCRIPT.fullmatch(scripts.get(name, "")):
-        return f"node {match[1]}"
-    if server := next((server for framework, server in _SERVERS.items() if framework in dependencies), ""):
-        return f"node {server}"
-    if name:
-        return f"npm run {name}"
-    main_files = (name for name in (package.get("main"), *_MAIN_FILES) if name in project.names)
-    return next((f"node {name}" for name in main_files if ".listen(" in project.read(name)), "")
+def list_asset_builds(project: Project, has_node: bool = False, skips_top: bool = False) -> Iterator[str]:
+    """Yield a command for each frontend that has a build script.
+
+    Unless the build ``has_node`` in the project's version, npx fetches that, as it does the package manager.
+    """
+    for manifest in project.find(_FRONTEND_MANIFEST):
+        folder, scripts = manifest.removesuffix("package.json"), project.read_section(manifest, "scripts")
+        script = next((name for name in ("build", "production", "prod") if name in scripts), "")
+        if script and (folder or not skips_top):
+            name, package, install = _find_manager(project, folder)
+            node = "" if has_node else choose_node(project)
+            options = " ".join(f"--package={each}" for each in (node and f"node@{node}", package) if each)
+            command = f"{install} && {name} run {script}"
+            command = f"npx --yes {options} --call {shlex.quote(command)}" if options else command
+            yield f"(cd {folder} && {command} && rm -rf node_modules)" if folder else command
 
 
-def _plan_start(project: Project, plan: Plan, command: str, code: str) -> None:
-    """Set the command, the health path and the port."""
-    if route := _HEALTH_ROUTE.search(code):
-        plan.app |= {"command": command, "health": route[1]}
-        plan.found.append(f"The health path {route[1]}.")
+def plan_node(project: Project, plan: Plan) -> None:
+    """Fill in the plan for a Node server. Raises KnownError."""
+    name, package, install = _find_manager(project)
+    version = choose_node(project)
+    toolchain = Toolchain(f"Node {version or NODE_VERSIONS[STABLE][0]} with {name}", install=[install])
+    if version or package:
+        toolchain.title = f"Node {version or DEFAULT_NODE} with {name}"
+        toolchain.base = f"node:{version or DEFAULT_NODE}-slim"
+        toolchain.environment["PATH"] = "/app/node_modules/.bin:$PATH"
+        toolchain.tools = [f"npm install --global --force {package}"] if package else []
+        if package.startswith("@yarnpkg"):
+            # By default, this Yarn hides the packages from a plain `node`.
+            toolchain.environment["YARN_NODE_LINKER"] = "node-modules"
+        toolchain.inputs = _list_inputs(project)
     else:
-        plan.new_files[HEALTH_SCRIPT] = render(__package__, "node-health.j2")
-        plan.app["command"] = f"env NODE_OPTIONS=--require=./{HEALTH_SCRIPT} {command}"
-        if command.startswith("node "):
-            plan.app["command"] = command.replace("node ", f"node --require ./{HEALTH_SCRIPT} ", 1)
-        plan.assumed.append(f"The project has no health path, so {HEALTH_SCRIPT} adds /healthz to its server.")
-    port = _FIXED_PORT.search(code) or _EXPOSED_PORT.search(project.read("Dockerfile"))
-    if port and "PORT" not in find_variables(code) and ".listen(" in code:
-        plan.app["port"] = int(port[1])
-        plan.found.append(f"The fixed port {port[1]}.")
-    if "database" in plan.layers and _FIXED_DATABASE_PORT.search(code):
+        plan.app["install"] = False
+        toolchain.build_packages = ["npm"]
+    if _NATIVE_PACKAGE.search("".join(map(project.read, ("package.json", *_MANAGERS)))):
+        toolchain.build_packages += ["build-essential", "python3"]
+    if project.find(r"(src/)?prisma/.*\.prisma"):
+        toolchain.packages.append("openssl")
+        toolchain.build.append("npx prisma generate")
+    if script := next((script for script in ("heroku-postbuild", "build") if script in project.scripts), ""):
+        toolchain.build.append(f"{name} run {script}")
+    else:
+        toolchain.build += list_asset_builds(project, has_node=True, skips_top=True)
+    plan.environment["NODE_ENV"] = "production"
+    plan.exclude += ["/.next"] if "next" in project.dependencies else []
+    command = _find_command(project, name)
+    script = project.scripts["start"] if command.endswith(" run start") else command
+    is_doubtful = DEVELOPMENT_COMMAND.search(script) or re.search(r"--env-file[= ]", script)
+    plan_language(project, plan, toolchain, command, "The start script is for development." if is_doubtful else "")
+    port = re.search(r"(?i)(?:\.listen\(\s*|\bport\s*=\s*)(\d{4,5})\b", project.code)
+    if port and "PORT" not in find_variables(project.code) and ".listen(" in project.code:
+        plan.choose_port(int(port[1]))
+    commands = str([plan.app.get(option) for option in ("command", "before_release", "workers")])
+    if not toolchain.base:
+        plan.app["packages"].append("npm" if re.search(r"\bnp[mx] ", commands) else "nodejs")
+    if "database" in plan.layers and not toolchain.base and re.search(r"@\$\{[\w.]+\}:(5432|3306)/", project.code):
         plan.obstacles.append("The code has a fixed port for its database. Connect with process.env.DATABASE_URL.")
-    if re.search(r"""\.listen\([^)]*['"](localhost|127\.0\.0\.1)['"]""", code):
+    if re.search(r"""\.listen\([^)]{,80}['"](localhost|127\.0\.0\.1)['"]""", project.code):
         plan.obstacles.append("The server listens on localhost, which the edge cannot reach. Use process.env.HOST.")
 
 
-def _find_migration(project: Project, scripts: Mapping[str, str], dependencies: Collection[str]) -> str:
-    for tool, (command, pattern) in _MIGRATIONS.items():
-        if tool in dependencies and project.find(pattern):
-            return f"node_modules/.bin/{command}"
-    names = (name for name in ("migrate", "db:migrate", "migrate:up", "migration:run") if name in scripts)
-    return next((f"npm run {name}" for name in names if not re.search(r"\b(dev|reset|fresh)\b", scripts[name])), "")
+def _list_inputs(project: Project) -> list[str]:
+    """Return the files that the installation needs; none if it may need the whole project."""
+    has_hooks = project.scripts.keys() & {"preinstall", "install", "postinstall", "prepare"}
+    has_local_code = re.search(r'"(workspaces|patchedDependencies)"|"(file|link):', project.read("package.json"))
+    if has_hooks or has_local_code or project.find(r"pnpm-workspace\.yaml|\.yarnrc(\.yml)?|\.pnpmfile\.cjs"):
+        return []
+    return [name for name in ("package.json", ".npmrc", *_MANAGERS) if name in project.names]
 
 
-def list_build_commands(project: Project, package: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the commands that install a project's Node packages with its package manager, and run its build."""
-    if "pnpm-lock.yaml" in project.names:
-        version = re.match(r"pnpm@(\d+)", str(package.get("packageManager")))
-        yield f"npx --yes pnpm@{version[1] if version else 9} install --prod=false"
-    elif "yarn.lock" in project.names and not {".yarnrc.yml", "package-lock.json"} & set(project.names):
-        yield "npx --yes yarn@1 install --production=false"
-    else:
-        # Unlike `npm ci`, this also accepts a lock file that is out of date.
-        yield "npm install --include=dev --no-fund"
-    if project.find(r".*\.prisma"):
-        yield "npx prisma generate"
-    scripts = _read_section(package, "scripts")
-    if name := next((name for name in ("build", "production", "prod") if name in scripts), ""):
-        yield f"npm run {name}"
+def _find_command(project: Project, manager: str) -> str:
+    """Return the command that starts the server, or "". It avoids npm, which does not pass SIGTERM on to a script."""
+    name = next((name for name in ("start:prod", "start") if name in project.scripts), "")
+    match = _NODE_SCRIPT.fullmatch(project.scripts.get(name, ""))
+    if match and f"pre{name}" not in project.scripts:
+        return f"node {match[1]}"
+    if name:
+        return f"{manager} run {name}"
+    if server := next((command for package, command in _BUILT_SERVERS.items() if package in project.packages), ""):
+        return server
+    candidates = (project.read_json("package.json").get("main"), *_MAIN_FILES)
+    main_files = [name for name in candidates if name in project.names and ".listen(" in project.read(name)]
+    return shlex.join(("node", main_files[0])) if main_files else ""
 
 
-def _plan_build(project: Project, plan: Plan, package: Mapping[str, Any]) -> None:
-    """Set explicit build commands in place of Holdfast's default installation of dependencies.
-
-    The default installation sees only package.json. It fails on an outdated lock file, and on install scripts that
-    need other files of the project.
-    """
-    runs_npm = "npm run" in plan.app["command"] + plan.app["before_release"]
-    commands = list(list_build_commands(project, package))
-    has_hooks = _read_section(package, "scripts").keys() & {"postinstall", "preinstall", "prepare"}
-    if len(commands) == 1 and not (runs_npm or has_hooks or plan.app["before_release"]):
-        # Nothing but the installation runs, so the development dependencies are not needed.
-        commands = [commands[0].replace("--include=dev", "--omit=dev")]
-    plan.app |= {"install": False, "packages": ["npm" if runs_npm else "nodejs"], "build_packages": ["npm"]}
-    if _NATIVE_PACKAGE.search(project.read("package.json") + project.read("package-lock.json")):
-        plan.app["build_packages"].append("build-essential")
-    if not commands[-1].startswith("npm run"):
-        commands += _list_frontend_builds(project)
-    plan.app["build"] = commands
-    if conflict := node_version_conflict(project.read("package.json"), STABLE):
-        plan.assumed.append(
-            f"{conflict}. The older version is tried; if it fails, see docs/how-to/containers.md#a-newer-node."
-        )
+def is_static(project: Project) -> bool:
+    """Return whether a project has pages, or a builder of pages, and no code for a server, which must stay secret."""
+    if "web" in read_procfile(project) or any(
+        map(_SERVER_PACKAGE.fullmatch, project.dependencies | project.packages)
+    ):
+        return False
+    if project.find(_OTHER_CODE) or re.search(
+        r"createServer\(|(Bun|Deno)\.serve\(|\.listen\((\d|(?i:[\w.]*port))", project.code
+    ):
+        return False
+    has_pages = _OUTPUT_FOLDERS.keys() & project.packages or _find_pages(project)
+    return bool(has_pages) and not _find_command(project, "npm").startswith("node ")
 
 
-def _list_frontend_builds(project: Project) -> Iterator[str]:
-    """Yield a command for each subfolder that has a frontend with its own package.json and build script."""
-    for manifest in project.find(_FRONTEND_MANIFEST):
-        if "build" in _read_section(project.read_json(manifest), "scripts"):
-            folder = manifest.partition("/")[0]
-            yield f"(cd {folder} && npm install --include=dev --no-fund && npm run build && rm -rf node_modules)"
+def _find_pages(project: Project) -> str:
+    folders = (".", "public", "www", "html", "site", "dist", "_site")
+    return next((folder for folder in folders if posixpath.normpath(f"{folder}/index.html") in project.names), "")
 
 
-def _plan_next_build(plan: Plan) -> None:
-    """Set dummy values for secrets and URLs during the build, because Next.js imports the server's code then."""
-    url_names = [name for name, text in plan.environment.items() if text.endswith("_URL@@")]
-    url_names += ["DATABASE_URL"] if "database" in plan.layers else []
-    assignments = [*(f"{name}=unused://build" for name in url_names), *(f"{name}=-" for name in plan.secrets)]
-    build_command = " ".join((*assignments, "npm run build"))
-    commands = [build_command if command == "npm run build" else command for command in plan.app["build"]]
-    plan.app["build"] = [*commands, "rm -rf .next/cache"]
-    plan.exclude.append("/.next")
-    plan.assumed.append("The build needs no database and no secret: pages that use them are rendered on request.")
-
-
-def _report_limits(project: Project, plan: Plan, dependencies: Collection[str], variables: Collection[str]) -> None:
-    start_script = _read_section(project.read_json("package.json"), "scripts").get("start", "")
-    if "npm run start" in plan.app["command"] and _DEVELOPMENT_SERVER.search(start_script):
-        plan.obstacles.append(
-            f"The start script ({start_script}) is for development. Set `command` to run the production build."
-        )
-    reads_database = any(name.startswith(("DB_", "DATABASE_URL")) for name in variables)
-    # "@@D" begins the placeholders for the database, such as @@DB_HOST@@ and @@DATABASE_URL@@.
-    has_database_placeholder = "@@D" in "".join(plan.environment.values())
-    if "database" in plan.layers and not reads_database and not has_database_placeholder:
-        plan.obstacles.append(
-            "The code reads no database settings from the environment. Connect with process.env.DATABASE_URL."
-        )
-    if "express-session" in dependencies and not any(map(_SESSION_STORE.match, dependencies)):
-        plan.obstacles.append(
-            "express-session keeps logins in one server's memory, so visitors would lose them. "
-            "Give it a store, such as connect-pg-simple, or use cookie-session."
-        )
-    if "multer" in dependencies and not plan.app["writable"]:
-        plan.to_do.append(
-            "The code is read-only on the servers. If multer writes to disk, point it at /var/lib/app/uploads, and "
-            "share that folder (docs/how-to/another-app.md#uploads-that-every-server-has)."
-        )
+def plan_static(project: Project, plan: Plan) -> None:
+    """Fill in the plan for a site that the edge serves as files."""
+    builds, doubt = list(list_asset_builds(project)), ""
+    folder = next((folder for name, folder in _OUTPUT_FOLDERS.items() if builds and name in project.packages), "")
+    settings = project.read_all(r"[\w.]*(config|eleventy)\.[cm]?[jt]s|package\.json")
+    if builds and (not folder or _OWN_OUTPUT.search(settings)):
+        doubt = "The build's output folder is unknown."
+    guess = folder or ("dist" if builds else _find_pages(project) or ".")
+    folder = posixpath.normpath(plan.choose(Question("static", "Which folder has the finished site?", guess, doubt)))
+    plan.found.append(f"A static site. Visitors can read all files in {folder}/.")
+    plan.app |= {"static": folder, "install": False, "build": builds, "build_packages": ["npm"] if builds else []}
+    if any(map(_ROUTER.fullmatch, project.packages)):
+        plan.app["fallback"] = "index.html"
+    if builds and folder != ".":
+        plan.exclude.append(anchor_pattern(folder))
+    names = sorted(name for name in find_variables(project.code) if re.match(r"VITE_|\w+_APP_|PUBLIC_", name))
+    if builds and names:
+        plan.to_do.append(f"The build reads these variables. Set them under `environment`: {', '.join(names)}.")

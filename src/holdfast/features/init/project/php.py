@@ -9,39 +9,45 @@ from holdfast.engines.app.private_folders import is_private_by_default
 from holdfast.engines.app.refusals import starts_sessions
 from holdfast.engines.app.written import written_folders
 from holdfast.features.app_move import wp_config
-from holdfast.features.init.planning.software import DEFAULT_DATABASE, MYSQL
-from holdfast.features.init.project.data_folders import find_data_folders, plan_single_instance
-from holdfast.features.init.project.folder import Plan, Project
-from holdfast.features.init.project.node import list_build_commands
+from holdfast.features.init.project.data_folders import find_data_folders, keep_on_one_server, plan_single_instance
+from holdfast.features.init.project.folder import Plan, Project, Question
+from holdfast.features.init.project.node import list_asset_builds
+from holdfast.features.init.project.processes import plan_migration, plan_procfile, read_procfile
 from holdfast.features.init.project.stores import (
-    DATABASE_VARIABLES,
-    SQLITE_OBSTACLE,
-    add_cache,
-    add_database,
-    find_database,
+    MARIADB,
+    NONE,
+    POSTGRES,
+    SQLITE,
+    ask_database,
+    find_databases,
+    plan_cache,
+    plan_database,
+    plan_urls,
+    select_database,
 )
-from holdfast.features.init.project.variables import connect_variables, find_variables, read_examples
+from holdfast.features.init.project.variables import (
+    connect_variables,
+    fill_variables,
+    find_variables,
+    read_examples,
+    report_unconnected,
+)
 
 # Laravel needs these folders to be writable, although it seldom uses them with the settings below.
 _SCRATCH_FOLDERS = ("storage/framework/cache", "storage/logs")
-# The extensions that Debian packages separately, beyond those that every PHP site gets.
-_PHP_EXTENSIONS = ("apcu", "bz2", "gmp", "imagick", "ldap", "redis", "soap", "tidy")
 # "php+" makes Composer ignore upper limits on the PHP version, which the servers' PHP may exceed.
 _COMPOSER_INSTALL = "composer install --no-dev --no-interaction --optimize-autoloader --ignore-platform-req=php+"
-_DOCUMENT_ROOTS = ("public", "web", "htdocs", "www", ".")
+_DOCUMENT_ROOTS = ("public", "public_html", "web", "webroot", "htdocs", "www", ".")
 # Code that connects to each database, with PDO or with that database's own extension.
 _DRIVER_USES = {"mysql": r"mysql:|\bmysqli", "pgsql": r"pgsql:|\bpg_connect", "sqlite": r"sqlite:|\bSQLite3\b"}
-# The cluster's own DATABASE_URL has the long form of the scheme, but many PHP libraries know only the short form.
-_SHORT_SCHEME_URL = f"{DEFAULT_DATABASE.engine}://@@DB_USER@@:@@DB_PASSWORD@@@@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"
 _WORDPRESS_EXAMPLE = Path(__file__).parents[3] / "demo-files/wordpress"
 # The folder for the generated WordPress files. The build copies them over the project's own files.
 _WORDPRESS_OVERLAY = "holdfast-wordpress"
 
 
-def plan_laravel(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project is a Laravel application; return whether it is. Raises KnownError."""
-    if "artisan" not in project.names or "composer.json" not in project.names:
-        return False
+def plan_laravel(project: Project, plan: Plan) -> None:
+    """Fill in the plan for a Laravel application. Raises KnownError."""
+    plan.found.append("Laravel.")
     migrations = project.read_all(r"database/migrations/.*\.php")
     plan.app |= {"php": "public", "before_release": "php artisan migrate --force"}
     plan.secrets.append("APP_KEY")
@@ -49,8 +55,16 @@ def plan_laravel(project: Project, plan: Plan) -> bool:
     _plan_laravel_database(project, plan, migrations)
     _plan_laravel_state(project, plan, migrations)
     _plan_laravel_build(project, plan)
-    plan.share_folder(project, "storage/app")
-    plan.app["files"] += _SCRATCH_FOLDERS
+    _plan_processes(project, plan)
+    guess = ["storage/app", *project.find(r"(storage|public)/uploads/\.gitignore")]
+    for folder in plan.choose_folders(name.removesuffix("/.gitignore") for name in guess):
+        plan.share_folder(project, folder)
+    plan.app["files"] = [*plan.app.get("files", ()), *_SCRATCH_FOLDERS]
+    plan.layers["uploads"] = {"kind": "files"}
+    # Laravel has a default for each variable, so only those without a sample value are of interest.
+    fill_variables(
+        plan, project, connect_variables(plan, (name for name, value in read_examples(project).items() if not value))
+    )
     # Compiled templates would be slow in a shared folder. Each server gives the application a /tmp of its own.
     plan.environment["VIEW_COMPILED_PATH"] = "/tmp"  # noqa: S108
     plan.exclude += ["/vendor", "/storage/framework", "/storage/logs", "/bootstrap/cache/*.php", "/auth.json"]
@@ -58,21 +72,25 @@ def plan_laravel(project: Project, plan: Plan) -> bool:
     plan.assumed.append(
         "APP_KEY is generated. If you import encrypted data, set the old key with holdfast secret set APP_KEY."
     )
-    return True
+
+
+def _plan_processes(project: Project, plan: Plan) -> None:
+    # The web server is Holdfast's own.
+    plan_procfile(project, plan, {name: command for name, command in read_procfile(project).items() if name != "web"})
+    plan_migration(project, plan, "")
 
 
 def _plan_laravel_database(project: Project, plan: Plan, migrations: str) -> None:
-    # Take DB_CONNECTION from .env, or else from the example file.
-    settings = f"{project.read('.env')}\nDB_CONNECTION={read_examples(project).get('DB_CONNECTION', '')}"
-    connection = re.findall(r"""(?m)^DB_CONNECTION=["']?(\w*)""", settings)[0]
-    database = find_database([connection]) or DEFAULT_DATABASE
-    add_database(plan, database)
-    plan.found.append(f"Laravel, with {database if find_database([connection]) else 'no database server'}.")
-    if not find_database([connection]):
-        plan.assumed.append(f"It runs on {database} instead of SQLite, which servers cannot share.")
-    plan.environment["DB_CONNECTION"] = "mysql" if database is MYSQL else "pgsql"
-    connect_variables(plan, ("DB_DATABASE", "DB_USERNAME"))
-    if database is not MYSQL:
+    # Take DB_CONNECTION from .env, the example file, or else its default.
+    settings = "\n".join(
+        map(project.read, (".env", ".env.example", "config/database.php", "app/Config/database.php"))
+    )
+    connection = re.findall(r"""(?m)(?:^DB_CONNECTION=["']?|'DB_CONNECTION', *')(\w+)""", settings)[:1]
+    guess = MARIADB if find_databases(connection) == [MARIADB] else POSTGRES
+    plan_database(project, plan, ask_database(guess, choices=(POSTGRES, MARIADB)))
+    plan.environment["DB_CONNECTION"] = "mysql" if plan.has_mariadb else "pgsql"
+    connect_variables(plan, ("DB_HOST", "DB_DATABASE", "DB_USERNAME"))
+    if not plan.has_mariadb:
         return
     plan.app["database_tls"] = False
     key_pattern = r"->(id|\w*[iI]ncrements)\("
@@ -96,8 +114,9 @@ def _plan_laravel_state(project: Project, plan: Plan, migrations: str) -> None:
     # Laravel 11 renamed CACHE_DRIVER to CACHE_STORE.
     cache_variable = "CACHE_DRIVER" if "CACHE_DRIVER" in project.read("config/cache.php") else "CACHE_STORE"
     plan.environment |= {"SESSION_DRIVER": store, cache_variable: store}
-    if store != "database":
-        add_cache(plan)
+    plan_cache(project, plan, is_needed=store != "database")
+    if "cache" in plan.layers:
+        plan.app["packages"] = ["php-redis"]
         connect_variables(plan, ("REDIS_HOST", "REDIS_PORT", "REDIS_PASSWORD"))
         plan.environment |= {"REDIS_CLIENT": "phpredis", "REDIS_CACHE_DB": "0"}
     has_queue = "jobs" in tables and "ShouldQueue" in project.read_all(r"app/.*\.php")
@@ -112,30 +131,24 @@ def _plan_laravel_state(project: Project, plan: Plan, migrations: str) -> None:
 
 def _plan_laravel_build(project: Project, plan: Plan) -> None:
     """Set explicit build commands that run Composer first, because assets may import from its folder vendor/."""
-    required_text = project.read("composer.json") + ('"ext-redis"' if "cache" in plan.layers else "")
-    plan.app["packages"] = [f"php-{name}" for name in _PHP_EXTENSIONS if f'"ext-{name}"' in required_text]
     commands = [f"mkdir -p bootstrap/cache storage/app/public {' '.join(_SCRATCH_FOLDERS)}", _COMPOSER_INSTALL]
-    asset_commands = list(list_build_commands(project, project.read_json("package.json")))
-    has_assets = asset_commands[-1].startswith("npm run")
-    commands += [*asset_commands, "rm -rf node_modules"] if has_assets else []
+    asset_commands = list(list_asset_builds(project))
+    commands += [*asset_commands, "rm -rf node_modules"] if asset_commands else []
     commands.append("ln -s ../storage/app/public public/storage")
-    tools = ["composer", "npm"] if has_assets else ["composer"]
+    tools = ["composer", "npm"] if asset_commands else ["composer"]
     plan.app |= {"install": False, "build_packages": tools, "build": commands}
 
 
-def plan_wordpress(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project is WordPress, or holds its folder wp-content; return whether it does."""
+def plan_wordpress(project: Project, plan: Plan) -> None:
+    """Fill in the plan for WordPress, or for a project that holds its folder wp-content."""
     has_core = "wp-settings.php" in project.names
-    if not has_core and not project.find(r"wp-content/(themes|plugins)/.*"):
-        return False
     plan.found.append(
         "WordPress."
         if has_core
         else "WordPress's themes or plugins. WordPress itself will come from Debian's package."
     )
-    add_database(plan, MYSQL)
-    if starts_sessions(Tree(project.names, project.read)):
-        add_cache(plan)
+    plan_database(project, plan, ask_database(MARIADB, choices=(MARIADB,)))
+    plan_cache(project, plan, is_needed=starts_sessions(Tree(project.names, project.read)))
     overlay_command = f"cp -R {_WORDPRESS_OVERLAY}/. . && rm -r {_WORDPRESS_OVERLAY}"
     plan.app |= {"php": ".", "install": False, "build": [overlay_command]}
     if not has_core:
@@ -146,7 +159,7 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
     plan.environment |= {"SITE_URL": plan.url, "ADMIN_EMAIL": "admin@example.org"}
     plan.secrets += ["ADMIN_PASSWORD", "SITE_SECRET"]
     # wp-settings.php makes `written_folders` recognise WordPress, even if the project has only wp-content.
-    for folder in written_folders((*project.names, "wp-settings.php")):
+    for folder in plan.choose_folders(written_folders((*project.names, "wp-settings.php"))):
         plan.share_folder(project, folder)
     # wp-config.php and object-cache.php point to the old database and the old cache server.
     plan.exclude += ["/wp-config.php", "/wp-content/object-cache.php", "/*.sql", "/*.sql.gz"]
@@ -165,31 +178,60 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
         "Log in as admin, and set your mail address. To see the password, run: "
         "holdfast host exec HOST -- grep ADMIN_PASSWORD /etc/holdfast/app.env"
     )
-    return True
 
 
-def plan_php(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project has an index.php in a usual document root; return whether it has."""
-    root = next((root for root in _DOCUMENT_ROOTS if posixpath.normpath(f"{root}/index.php") in project.names), "")
-    if not root:
-        return False
+def find_document_root(project: Project) -> str:
+    """Return the folder with the site's index.php: the one that the Procfile names, or a usual one; else ""."""
+    named = re.findall(r"heroku-php-.* ([\w/-]+?)/?$", read_procfile(project).get("web", ""))
+    roots = (*named, *_DOCUMENT_ROOTS)
+    return next((root for root in roots if posixpath.normpath(f"{root}/index.php") in project.names), "")
+
+
+def plan_php(project: Project, plan: Plan) -> None:
+    """Fill in the plan for a site that has a document root."""
+    root = plan.app["php"] = find_document_root(project)
     plan.found.append("A PHP site." if root == "." else f"A PHP site in {root}/.")
-    plan.app["php"] = root
     if "vendor/autoload.php" in project.names:
         plan.app["install"] = False
-    code = project.read_all(r".*\.php")
-    _plan_php_database(plan, code)
+    code, examples = project.read_all(r".*\.php"), read_examples(project)
+    names = find_variables(project.code + code) | examples.keys()
+    if "symfony.lock" in project.names and root != ".":
+        _plan_symfony(project, plan)
+    database = plan_database(project, plan, _guess_php_database(project, code))
+    plan.app |= {"database_tls": False} if "database" in plan.layers else {}
     _plan_php_folders(project, plan, code)
-    if "composer.json" in project.names or starts_sessions(Tree(project.names, project.read)):
-        add_cache(plan)
-    return True
+    if database == SQLITE:
+        keep_on_one_server(plan)
+    elif "database" not in plan.layers:
+        plan_single_instance(plan, plan.app.get("files", ()))
+    _plan_processes(project, plan)
+    select_database(project, plan, names)
+    fill_variables(plan, project, connect_variables(plan, names) & examples.keys())
+    plan_urls(project, plan, names, examples)
+    report_unconnected(plan, names)
+    # PHP keeps its sessions in the cache by itself, so the code need not know its address.
+    plan_cache(project, plan, "composer.json" in project.names or starts_sessions(Tree(project.names, project.read)))
+    connect_variables(plan, names)
+
+
+def _plan_symfony(project: Project, plan: Plan) -> None:
+    plan.needs_env = True
+    # The code is read-only. Each server gives the application a /tmp of its own.
+    plan.environment |= {"APP_ENV": "prod", "APP_CACHE_DIR": "/tmp/cache", "APP_LOG_DIR": "/tmp/log"}  # noqa: S108
+    plan.secrets.append("APP_SECRET")
+    if "importmap.php" in project.names:
+        plan.obstacles.append(
+            "Add the commands that compile the assets to `build`: php bin/console asset-map:compile"
+        )
 
 
 def _plan_php_folders(project: Project, plan: Plan, code: str) -> None:
     """Share the folders that the site writes to. They stay in the release, which provides their .htaccess files."""
     data_folders = find_data_folders(project, code)
     known_folders = written_folders(project.names, plan.app["php"])
-    folders = [*data_folders, *(path for path in known_folders if path.partition("/")[0] not in data_folders)]
+    guess = (*data_folders, *(path for path in known_folders if path.partition("/")[0] not in data_folders))
+    writes_files = re.search(r"\b(file_put_contents|move_uploaded_file|mkdir)\(|UploadedFile", code)
+    folders = plan.choose_folders(guess, "The code writes files somewhere." if writes_files and not guess else "")
     if not folders:
         plan.assumed.append("The site writes no files. If it does, list their folders under `files`.")
         return
@@ -199,35 +241,12 @@ def _plan_php_folders(project: Project, plan: Plan, code: str) -> None:
     for folder in folders:
         if is_private_by_default(folder, plan.app["php"]):
             plan.assumed.append(f"Visitors must not download from {folder}/. If they may, list it under `public`.")
-    if "database" not in plan.layers:
-        plan_single_instance(plan, folders)
 
 
-def _plan_php_database(plan: Plan, code: str) -> None:
-    """Add a database if the site reads its address from the environment, or cannot run without one."""
-    drivers = {name for name, pattern in _DRIVER_USES.items() if re.search(pattern, code)}
-    variables = find_variables(code) | ({"DATABASE_URL"} if "DATABASE_URL" in code else set())
-    reads_environment = any(re.fullmatch(pattern, name) for pattern in DATABASE_VARIABLES for name in variables)
-    database = find_database(drivers)
-    if not database:
-        if "sqlite" in drivers:
-            plan.obstacles.append(SQLITE_OBSTACLE)
-        return
-    if "sqlite" in drivers and not reads_environment:
-        plan.assumed.append(
-            f"The site needs no database server, although it has code for {database} (docs/how-to/php.md)."
-        )
-        return
-    add_database(plan, database)
-    plan.app["database_tls"] = False
-    plan.found.append(f"Code for {database}. The cluster's database starts empty.")
-    if {"mysql", "pgsql"} <= drivers:
-        plan.assumed.append(f"The site uses {database}. If it uses {MYSQL}, see docs/how-to/php.md.")
-    connect_variables(plan, variables)
-    if database is not MYSQL and "DATABASE_URL" in variables:
-        plan.environment["DATABASE_URL"] = _SHORT_SCHEME_URL
-    if not reads_environment:
-        plan.obstacles.append(
-            "The code reads no database settings from the environment. In its configuration file, use "
-            "getenv('DB_HOST'), and likewise DB_PORT, DB_NAME, DB_USER and DB_PASSWORD."
-        )
+def _guess_php_database(project: Project, code: str) -> Question:
+    drivers = find_databases([name for name, pattern in _DRIVER_USES.items() if re.search(pattern, code)])
+    if len(drivers) > 1 or drivers == [SQLITE]:
+        return ask_database(drivers[0], f"The site has code for {', '.join(drivers)}.")
+    if not drivers and (project.dependencies & {"doctrine", "illuminate", "ext-pdo"} or "new PDO" in code):
+        return ask_database(POSTGRES, "The site uses a database, but does not show which.")
+    return ask_database(drivers[0] if drivers else NONE)

@@ -1,19 +1,21 @@
 """Write a first cluster file for the project in its folder, and say what was found and assumed."""
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
 from holdfast.cli.page import BLANK, Page, make_line
-from holdfast.cli.terminal import say, show
-from holdfast.common.errors import KnownError
+from holdfast.cli.terminal import on_interrupt, print_error, read_answer, say, show
+from holdfast.common.errors import KnownError, UsageError
 from holdfast.common.text import join_names
 from holdfast.config.errors import SpecError
 from holdfast.config.load import cluster_text
 from holdfast.config.options.wireguard import is_public
 from holdfast.core.opening import open_design
+from holdfast.features.init.compose.files import find_compose_files, find_unfitness
 from holdfast.features.init.compose.layer import Options
 from holdfast.features.init.compose.steps import complete_layers, format_layers
 from holdfast.features.init.new_files import find_obstacle, refuse_foreign_state, write_files
@@ -26,51 +28,64 @@ from holdfast.features.init.planning.first_file import (
     is_unedited,
     lab_servers,
 )
-from holdfast.features.init.project.django import plan_django
-from holdfast.features.init.project.dockerfile import plan_dockerfile
-from holdfast.features.init.project.folder import Plan, Project, read_project
-from holdfast.features.init.project.node import plan_node
-from holdfast.features.init.project.php import plan_laravel, plan_php, plan_wordpress
+from holdfast.features.init.project.django import find_django_script, plan_django
+from holdfast.features.init.project.dockerfile import list_dockerfiles, plan_dockerfile
+from holdfast.features.init.project.folder import Plan, Project, Question, read_project
+from holdfast.features.init.project.languages import plan_go, plan_java, plan_ruby
+from holdfast.features.init.project.node import is_static, plan_node, plan_static
+from holdfast.features.init.project.php import find_document_root, plan_laravel, plan_php, plan_wordpress
+from holdfast.features.init.project.python import PYTHON_MANIFEST, is_python, plan_python
 from holdfast.features.init.project.variables import report_local_data
 from holdfast.features.init.steps import check_generated_file, cluster_name
 
-COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+# A terminal gets these questions even if there is no doubt.
+_USUAL_QUESTIONS = ("database", "cache", "uploads", "pooling")
 
 
 class ProjectKind(StrEnum):
-    """The kinds of project, in the order in which they are tried.
+    """The kinds of project, in the order in which they are tried. What says how it is built comes first."""
 
-    Frameworks are tried before Compose, because such a project's Compose file is usually meant for development.
-    """
-
+    COMPOSE = "compose"
+    DOCKERFILE = "dockerfile"
     WORDPRESS = "wordpress"
     LARAVEL = "laravel"
     DJANGO = "django"
-    NODE = "node"
-    COMPOSE = "compose"
-    DOCKERFILE = "dockerfile"
     PHP = "php"
+    RUBY = "ruby"
+    GO = "go"
+    JAVA = "java"
+    PYTHON = "python"
+    STATIC = "static"
+    NODE = "node"
 
 
-def _has_compose_application(project: Project, _plan: Plan) -> bool:
-    """Return whether a Compose file defines the project's application.
+@dataclass(frozen=True, slots=True)
+class _Planner:
+    """How to ``plan`` a kind. A project ``can_be`` of that kind, and is taken for it unasked if it ``is_likely``."""
 
-    If the project has a Dockerfile that the Compose file does not build, the Compose file is assumed to start only
-    supporting services, such as a database.
-    """
-    text = project.read(find_compose_file(project))
-    return bool(text) and ("build:" in text or not project.find("Containerfile|Dockerfile"))
+    plan: Callable[[Project, Plan], None]
+    can_be: Callable[[Project], object]
+    is_likely: Callable[[Project], object] = bool
 
 
-# A planner returns whether the project is of its kind. If so, it may also fill in the plan.
-_PLANNERS: Mapping[ProjectKind, Callable[[Project, Plan], bool]] = {
-    ProjectKind.WORDPRESS: plan_wordpress,
-    ProjectKind.LARAVEL: plan_laravel,
-    ProjectKind.DJANGO: plan_django,
-    ProjectKind.NODE: plan_node,
-    ProjectKind.COMPOSE: _has_compose_application,
-    ProjectKind.DOCKERFILE: plan_dockerfile,
-    ProjectKind.PHP: plan_php,
+def _has_file(pattern: str) -> Callable[[Project], list[str]]:
+    return lambda project: project.find(pattern)
+
+
+_PLANNERS = {
+    ProjectKind.DOCKERFILE: _Planner(
+        plan_dockerfile, lambda project: any(not each.fault for each in list_dockerfiles(project))
+    ),
+    ProjectKind.WORDPRESS: _Planner(plan_wordpress, _has_file(r"wp-settings\.php|wp-content/(themes|plugins)/.*")),
+    ProjectKind.LARAVEL: _Planner(plan_laravel, _has_file("artisan"), _has_file(r"composer\.json")),
+    ProjectKind.DJANGO: _Planner(plan_django, find_django_script),
+    ProjectKind.PHP: _Planner(plan_php, find_document_root),
+    ProjectKind.RUBY: _Planner(plan_ruby, _has_file("Gemfile"), _has_file(r"config\.ru|(app|server|web)\.rb")),
+    ProjectKind.GO: _Planner(plan_go, _has_file(r"go\.mod"), _has_file(r".*\.go")),
+    ProjectKind.JAVA: _Planner(plan_java, _has_file(r"pom\.xml|build\.gradle(\.kts)?")),
+    ProjectKind.PYTHON: _Planner(plan_python, _has_file(PYTHON_MANIFEST), is_python),
+    ProjectKind.STATIC: _Planner(plan_static, bool, is_static),
+    ProjectKind.NODE: _Planner(plan_node, _has_file(r"package\.json")),
 }
 
 
@@ -91,32 +106,74 @@ class Destination:
         return (self.domain,) if self.domain else tuple(filter(None, addresses))
 
 
-def find_compose_file(project: Project) -> str:
-    """Return the name of the file that Compose would read, or ""."""
-    return next((name for name in COMPOSE_FILES if name in project.names), "")
-
-
 def recognise_project(file: Path, wanted_kind: ProjectKind | None) -> tuple[Project, ProjectKind | None]:
     """Return the project in the cluster file's folder, and its kind if that is recognised.
 
     Raises KnownError if ``wanted_kind`` is given and the project is not of that kind.
     """
     project = read_project(file.parent)
-    kinds = (wanted_kind,) if wanted_kind else tuple(ProjectKind)
-    # Only the planners' verdict is needed here, so each gets a throwaway plan.
-    kind = next((kind for kind in kinds if _PLANNERS[kind](project, Plan((LAB_VIP,)))), None)
-    if wanted_kind and not kind:
-        raise KnownError(f"{project.folder} has no project of the kind {wanted_kind}: see docs/how-to/from-folder.md")
-    if project.names and not kind and not file.exists():
-        say("This folder has no project that init recognises: see docs/how-to/from-folder.md.")
-    return project, kind
+    compose_files = find_compose_files(file.parent) if wanted_kind in (None, ProjectKind.COMPOSE) else []
+    if wanted_kind:
+        if not (compose_files or (wanted_kind in _PLANNERS and _PLANNERS[wanted_kind].can_be(project))):
+            faults = "".join(f"{sentence} " for sentence in _list_unused_dockerfiles(project))
+            raise KnownError(
+                f"{project.folder} has no project of the kind {wanted_kind}. {faults}See docs/how-to/from-folder.md"
+            )
+        return project, wanted_kind
+    kinds = (kind for kind, planner in _PLANNERS.items() if planner.can_be(project) and planner.is_likely(project))
+    kind = next(kinds, None)
+    # Mere pages beside a Compose file belong to one of its services.
+    has_code = kind and (kind is not ProjectKind.STATIC or project.packages)
+    unfitness = find_unfitness(compose_files) if compose_files and has_code else ""
+    if unfitness:
+        say(f"{compose_files[-1].name} is not used, because {unfitness}. To use it all the same: --kind compose")
+    if kind is not ProjectKind.DOCKERFILE and not (compose_files and not unfitness):
+        for sentence in _list_unused_dockerfiles(project):
+            say(sentence)
+    return project, ProjectKind.COMPOSE if compose_files and not unfitness else kind
 
 
-def plan_project(project: Project, kind: ProjectKind, addresses: tuple[str, ...]) -> Plan:
+def _list_unused_dockerfiles(project: Project) -> list[str]:
+    return [f"{each.name} is not used, because {each.fault}." for each in list_dockerfiles(project) if each.fault]
+
+
+def plan_project(project: Project, kind: ProjectKind, addresses: tuple[str, ...], answers: Mapping[str, str]) -> Plan:
     """Return the plan for a project that visitors reach under ``addresses``. Raises KnownError."""
-    plan = Plan(addresses)
-    _PLANNERS[kind](project, plan)
+    plan = Plan(addresses, answers)
+    _PLANNERS[kind].plan(project, plan)
+    if options := [f"--{option}" for option in answers if option not in plan.questions]:
+        raise UsageError(f"{join_names(options)} cannot be used for this project, which is of the kind {kind}")
     report_local_data(plan, project)
+    if plan.secrets:
+        plan.assumed.append(f"These keys get random values, unless you set them: {', '.join(plan.secrets)}.")
+    if guesses := [f"--{each.option} {each.guess}" for each in _list_questions(plan) if not each.doubt]:
+        plan.assumed.append(f"These answers are right: {' '.join(guesses)}")
+    if any(question.option == "pooling" for question in plan.open_questions):
+        plan.assumed.append("The code shows no session state. With --pooling yes, requests wait out a switchover.")
+    return plan
+
+
+def _list_questions(plan: Plan) -> list[Question]:
+    """Return the open questions that are worth asking."""
+    questions = (question for question in plan.open_questions if len(question.choices) != 1)
+    return [question for question in questions if question.doubt or question.option in _USUAL_QUESTIONS]
+
+
+def _ask_until_settled(project: Project, kind: ProjectKind, plan: Plan) -> Plan:
+    """Ask the plan's questions on the terminal. Each answer leads to a new plan, which may have other questions."""
+    while questions := _list_questions(plan):
+        question = questions[0]
+        choices = f" ({', '.join(question.choices)})" if question.choices else ""
+        with on_interrupt("nothing is written"):
+            answer = read_answer(f"{question.doubt} {question.text}{choices} [{question.guess}]".lstrip())
+        try:
+            plan = plan_project(
+                project, kind, plan.addresses, {**plan.answers, question.option: answer or question.guess}
+            )
+        except UsageError as error:
+            if not answer:
+                raise
+            print_error(str(error))
     return plan
 
 
@@ -131,13 +188,21 @@ def refuse_existing_file(file: Path) -> None:
     refuse_foreign_state(file.parent)
 
 
-def write_project_files(project: Project, kind: ProjectKind, file: Path, destination: Destination) -> bool:
+def write_project_files(
+    project: Project, kind: ProjectKind, file: Path, destination: Destination, answers: Mapping[str, str]
+) -> bool:
     """Write the cluster file and the files that adapt the project, and print the report.
 
-    Returns True if nothing is known to prevent an apply. The project's files are never overwritten.
-    Raises KnownError.
+    Returns True if no doubt is left, and nothing is known to prevent an apply. The project's own files are never
+    overwritten. Raises KnownError.
     """
-    plan = plan_project(project, kind, destination.addresses)
+    plan = plan_project(project, kind, destination.addresses, answers)
+    if sys.stdin.isatty():
+        plan = _ask_until_settled(project, kind, plan)
+    if plan.app.get("command") == "":
+        show(_format_report(plan))
+        say("No cluster file is written.")
+        return False
     servers = destination.servers or lab_servers(MIN_SERVERS)
     edge_options = _plan_domain(plan, destination)
     layers = complete_layers(plan.list_layers(project), servers, destination.offsite)
@@ -145,9 +210,9 @@ def write_project_files(project: Project, kind: ProjectKind, file: Path, destina
         plan.to_do.append("Backups stay on the servers. Add off-site storage: see docs/how-to/backups.md.")
     text = first_file(cluster_name(file), servers, layers=format_layers(layers), edge_options=edge_options)
     check_generated_file(text)
-    new_names = _choose_new_files(file.parent, plan.new_files)
+    new_names = _choose_new_files(project, plan.new_files)
     texts = {name: plan.new_files[name] for name in new_names}
-    write_files(file.parent, texts | {file.name: add_stamp(text)}, replaceable=(file.name,))
+    write_files(file.parent, texts | {file.name: add_stamp(text)}, replaceable=(file.name, *new_names))
     show(_format_report(plan))
     say(f"wrote {join_names([str(file), *new_names])}. The cluster's keys will be in .holdfast/, which git ignores.")
     try:
@@ -155,9 +220,12 @@ def write_project_files(project: Project, kind: ProjectKind, file: Path, destina
     except SpecError as error:
         say(f"The file needs these corrections:\n{error}")
         return False
+    if plan.obstacles or any(question.doubt for question in plan.open_questions):
+        say("Settle the points above before you apply it.")
+        return False
     commands = "holdfast apply" if destination.servers else "sudo holdfast lab up; sudo holdfast apply"
     say(f"Next: {commands}; then open {plan.url}")
-    return not plan.obstacles
+    return True
 
 
 def _plan_domain(plan: Plan, destination: Destination) -> Sequence[str]:
@@ -178,13 +246,13 @@ def _plan_domain(plan: Plan, destination: Destination) -> Sequence[str]:
     return (f"acme: hostmaster@{domain}",)
 
 
-def _choose_new_files(folder: Path, names: Iterable[str]) -> list[str]:
-    """Return the names of the files that can be created, and say why the others cannot."""
+def _choose_new_files(project: Project, texts: Mapping[str, str]) -> list[str]:
+    """Return the names of the files that are new or that nobody has edited, and say why the others stay."""
     new_names = []
-    for name in names:
-        if os.path.lexists(folder / name):
+    for name in texts:
+        if os.path.lexists(project.folder / name) and not is_unedited(project.read(name)):
             say(f"{name} exists, and stays as it is.")
-        elif obstacle := find_obstacle(folder, name):
+        elif obstacle := find_obstacle(project.folder, name):
             say(f"{name} was not written: {obstacle}.")
         else:
             new_names.append(name)

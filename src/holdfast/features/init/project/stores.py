@@ -1,93 +1,180 @@
-"""Infer from a project's dependencies which *stores* it needs: a database, a cache, or both."""
+"""Guess which *stores* a project needs, a database and a cache, and add those that the user confirms."""
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
-from holdfast.features.init.planning.software import DEFAULT_DATABASE, MYSQL, Database
-from holdfast.features.init.project.folder import Plan
+from holdfast.common.errors import UsageError
+from holdfast.common.text import join_names
+from holdfast.config.fields import quote_input
+from holdfast.features.init.planning.software import MYSQL
+from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question
+from holdfast.features.init.project.variables import DATABASE_VARIABLES, read_examples
 
-# The names of drivers and connection types, in the ecosystems of Python, Node, PHP, Go and Ruby.
-_DRIVERS = {
-    DEFAULT_DATABASE: re.compile(r"psycopg2?(-binary)?|asyncpg|pg|pgx|pq|pg-promise|pgsql|postgres(ql)?|postgis"),
-    MYSQL: re.compile(r"mysql2?|mysqlclient|pymysql|mysql-connector-python|mariadb"),
+POSTGRES, MARIADB, SQLITE, NONE = "postgres", "mariadb", "sqlite", "none"
+# The names of drivers, images and URL schemes, by the answer that they suggest. The first one is preferred.
+_DATABASE_WORDS = {
+    POSTGRES: r"psycopg2?(-binary)?|asyncpg|pg(8000|x|sql|vector|-promise)?|pq|(tokio-)?postgres(ql)?"
+    r"|postgrex|postgis|npgsql|django-heroku",
+    MARIADB: r"mysql(2|i|client|-connector-\w+)?|(py|aio)mysql|mariadb(-java-client)?|myxql|trilogy",
+    SQLITE: r"(better-|go-|aio|ru|ecto_)?sqlite3?(-jdbc)?|@libsql/client",
 }
-_CACHE_CLIENT = re.compile(r"(io|django-|connect-)?redis|bull(mq)?")
-_UNSUPPORTED_DRIVER = re.compile(r"mongoose|mongodb|pymongo|djongo|mssql(-django)?|oracledb")
-_SQLITE_DRIVER = re.compile(r"(better-|go-)?sqlite3?")
-SQLITE_OBSTACLE = (
-    f"The project uses SQLite, which servers cannot share. Switch it to {DEFAULT_DATABASE}, or run it on one "
-    "server with a `local` folder (docs/how-to/backups.md#sqlite)."
+_UNSUPPORTED_DRIVER = re.compile(r"mongo(ose|db|id|engine|-driver)|(flask-)?pymongo|djongo|mssql(-django)?|oracledb")
+_DATABASE_LIBRARY = re.compile(
+    r"(flask-)?sqlalchemy|sqlmodel|peewee|django|rails|sequelize|typeorm|knex|gorm|h2|laravel|doctrine"
 )
-# Maps patterns for the variables that programs commonly read to the cluster's variable with the same meaning.
-CACHE_VARIABLES = {
-    r"REDIS_(URL|URI)|(CELERY_)?BROKER(_URL)?|CELERY_RESULT_BACKEND": "CACHE_URL",
-    r"REDIS_HOST": "CACHE_HOST",
-    r"REDIS_PORT": "CACHE_PORT",
-    r"REDIS_PASS(WORD)?": "CACHE_PASSWORD",
-}
-_DATABASE_PREFIX = r"(POSTGRES(QL)?_|PG_?|MYSQL_?|DB_|DATABASE_|SQL_)(SERVICE_)?"
-DATABASE_VARIABLES = {
-    rf"{_DATABASE_PREFIX}(URL|URI|DSN|CONNECTION_STRING)|DIRECT_URL|SQLALCHEMY_DATABASE_URI": "DATABASE_URL",
-    rf"{_DATABASE_PREFIX}HOST(NAME)?": "DB_HOST",
-    rf"{_DATABASE_PREFIX}PORT": "DB_PORT",
-    rf"{_DATABASE_PREFIX}USER(NAME)?": "DB_USER",
-    rf"{_DATABASE_PREFIX}PASS(WORD)?": "DB_PASSWORD",
-    rf"{_DATABASE_PREFIX}(NAME|DB|DATABASE)": "DB_NAME",
-}
-# Variables with which a Node project selects a database, and their values for PostgreSQL and for MySQL. The
-# first pattern is Knex's convention, and the second that of Sequelize and TypeORM.
-_DATABASE_SELECTORS = {
-    r"(DB|DATABASE)_CLIENT": ("pg", "mysql2"),
-    r"(DB|DATABASE)_(DIALECT|TYPE)": ("postgres", "mysql"),
-}
-_CACHE_SELECTOR = re.compile(r"REDIS_ENABLED|(USE|ENABLE)_REDIS")
+_CACHE_CLIENT = re.compile(
+    r"(io|go-|django-|connect-|.*-data-)?redis|redi[xg]o?|jedis|bull(mq)?|(django-)?rq|sidekiq"
+)
+# Where a project says which database it is used with.
+_CONFIGURATION_FILES = (
+    r"(.*/)?((docker-)?compose[\w.-]*\.ya?ml|app\.json|database\.yml|application\.(properties|ya?ml))"
+)
+_CONFIGURED_DATABASE = re.compile(r"""(?m)^[^#\n]*?(?:image: *["']?(?:\S+/)?|adapter: *|jdbc:|heroku-)(\w+)""")
+# What needs a connection of its own: statements, and the libraries that are known to send such statements.
+_SESSION_STATEMENT = re.compile(
+    r"""(?i:advisory_?lock|\bcreate\s+temp(orary)?\s+table|\bwith\s+hold\b|search_path|set_config\(|\.listen\(['"][a-z]"""
+    r"""|['"`]\s*(listen\s+\S+|set\s+(session|role|time\s+zone)\b|set\s+[\w.]+\s*(=|to\s+['\d$%])|prepare\s+\w+.{,40}\bas\b))"""
+    r"|add_listener\(|\.notifies\b|pq\.NewListener|WaitForNotification"
+)
+_SESSION_LIBRARY = re.compile(
+    r"pg-?(listen|boss|pubsub|locks?|queuer)|graphile-worker|procrastinate|django-(pg(locks?|pubsub)|tenants)|rails"
+    r"|que|river|oban|.*postgres-adapter|channels-postgres|flyway.*|liquibase.*"
+)
+_SELECTOR = re.compile(
+    r"(\w+_)?(DB|DATABASE|SQL)_(ADAPTER|BACKEND|CLIENT|CONNECTION|DIALECT|DRIVER|ENGINE|TYPE|VENDOR)"
+)
+# The words with which these libraries select PostgreSQL and MySQL.
+_SELECTOR_VALUES = {"knex": ("pg", "mysql2"), "sequelize": ("postgres", "mysql"), "typeorm": ("postgres", "mysql")}
+_URL_FROM_PARTS = "@@DB_USER@@:@@DB_PASSWORD@@@@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"
 
 
-def find_database(dependencies: Collection[str]) -> Database | None:
-    """Return the database whose driver is among the dependencies. If there are several, PostgreSQL wins."""
-    return next((database for database, driver in _DRIVERS.items() if any(map(driver.fullmatch, dependencies))), None)
+def find_databases(words: Collection[str]) -> list[str]:
+    """Return the databases that the names of drivers, images or schemes point to, the preferred one first."""
+    return [name for name, pattern in _DATABASE_WORDS.items() if any(re.fullmatch(pattern, word) for word in words)]
 
 
-def add_database(plan: Plan, database: Database) -> None:
-    """Add a database layer to the plan."""
-    plan.layers["database"] = {"kind": "database"} | ({"engine": database.engine} if database is MYSQL else {})
+def ask_database(
+    guess: str, doubt: str = "", choices: tuple[str, ...] = (POSTGRES, MARIADB, SQLITE, NONE)
+) -> Question:
+    """Return the question for the database."""
+    return Question("database", "Which database does the application use?", guess, doubt, choices)
 
 
-def add_cache(plan: Plan) -> None:
-    """Add a cache layer that the application reaches without TLS: most clients cannot be given the cluster's CA."""
-    plan.layers["cache"] = {"kind": "cache"}
-    plan.app["cache_tls"] = False
+def guess_database(project: Project, plan: Plan, variables: Collection[str]) -> Question:
+    """Compare a project's drivers with its sample configuration. Unless they leave one database, there is a doubt."""
+    drivers = find_databases(project.dependencies | set(re.findall(r"(?:import |node:|bun:)(sqlite)", project.code)))
+    drivers = find_databases(re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', project.code)) or drivers
+    words = _CONFIGURED_DATABASE.findall(project.read_all(_CONFIGURATION_FILES))
+    words += [re.split(r"\W", value)[0] for value in (read_examples(project) | plan.image_variables).values()]
+    # Samples often have SQLite for a first try.
+    configured = find_databases(words) if find_databases(words) != [SQLITE] or not drivers else []
+    candidates = [name for name in drivers if name in configured] or list(dict.fromkeys(drivers + configured))
+    if len(candidates) > 1:
+        return ask_database(candidates[0], f"The project has signs of {join_names(candidates)}.")
+    if candidates == [SQLITE]:
+        return ask_database(SQLITE, "The project uses SQLite, which servers cannot share: it would run on only one.")
+    if candidates:
+        return ask_database(candidates[0])
+    has_variable = any(re.fullmatch(pattern, name) for pattern in DATABASE_VARIABLES for name in variables)
+    has_library = any(map(_DATABASE_LIBRARY.fullmatch, project.dependencies))
+    if (has_variable or has_library) and not any(map(_UNSUPPORTED_DRIVER.fullmatch, project.dependencies)):
+        return ask_database(POSTGRES, "The project seems to use a database, but has no driver that init knows.")
+    is_unknown = plan.has_own_image and (not project.dependencies or project.find(UNKNOWN_CODE))
+    return ask_database(NONE, "Nothing shows whether the image needs a database." if is_unknown else "")
 
 
-def has_cache_client(dependencies: Collection[str]) -> bool:
-    """Return whether a client of the cluster's cache is among the dependencies."""
-    return any(map(_CACHE_CLIENT.fullmatch, dependencies))
-
-
-def add_stores(plan: Plan, dependencies: Collection[str]) -> None:
-    """Add the database and cache that a program needs, if Holdfast can configure it only through variables."""
-    if database := find_database(dependencies):
-        add_database(plan, database)
-        plan.app["database_tls"] = False
-        plan.found.append(f"A driver for {database}. The cluster's database starts empty.")
-    elif any(map(_SQLITE_DRIVER.fullmatch, dependencies)):
-        plan.obstacles.append(SQLITE_OBSTACLE)
-    elif driver := next(filter(_UNSUPPORTED_DRIVER.fullmatch, sorted(dependencies)), ""):
+def plan_database(project: Project, plan: Plan, question: Question) -> str:
+    """Add the layer for the database that the user chooses, and return the answer."""
+    database = plan.choose(question)
+    if database in (POSTGRES, MARIADB):
+        plan.layers["database"] = {"kind": "database"} | ({"engine": MYSQL.engine} if database == MARIADB else {})
+        plan.found.append(f"The database is {database}. It starts empty.")
+    driver = min(filter(_UNSUPPORTED_DRIVER.fullmatch, project.dependencies), default="")
+    if driver and database == NONE and "database" not in plan.answers:
         plan.obstacles.append(
-            f"Holdfast does not run the database that {driver} connects to. Use a managed database service, and "
-            "give its address to the application with holdfast secret set."
+            f"Holdfast does not run the database that {driver} connects to. Use a managed service, give its address "
+            "to the application with holdfast secret set, and confirm that with --database none."
         )
-    if has_cache_client(dependencies):
-        add_cache(plan)
-        plan.found.append("A client for Redis. The cluster's cache takes its place.")
+    if database == POSTGRES and "pgvector" in project.dependencies:
+        plan.layers["database"]["extensions"] = ["vector"]
+    return database
 
 
-def select_stores(plan: Plan, variables: Collection[str]) -> None:
-    """Set the variables that tell a Node project which database driver to use, and that enable its cache."""
-    is_mysql = plan.layers.get("database", {}).get("engine") == MYSQL.engine
+def plan_cache(project: Project, plan: Plan, is_needed: bool = False) -> None:
+    """Add a cache if the user wants one. It has no TLS, because most clients cannot be given the cluster's CA."""
+    has_client = any(map(_CACHE_CLIENT.fullmatch, project.dependencies))
+    has_url = any(value.startswith("redis") for value in read_examples(project).values())
+    guess = "redis" if is_needed or has_client or has_url else NONE
+    choices = ("redis",) if is_needed else ("redis", NONE)
+    if plan.choose(Question("cache", "Which cache or queue does it use?", guess, choices=choices)) != NONE:
+        holds_jobs = plan.app.get("workers") or project.dependencies & {"bull", "bullmq"}
+        plan.layers["cache"] = {"kind": "cache"} | ({"eviction": "noeviction"} if holds_jobs else {})
+        plan.app["cache_tls"] = False
+    if "celery" in project.dependencies and plan.app.get("workers") and not has_client:
+        plan.obstacles.append("Holdfast's broker for Celery is its cache. Add the package redis to the project.")
+
+
+def plan_urls(project: Project, plan: Plan, variables: Collection[str], examples: Mapping[str, str]) -> None:
+    """Give the database's URLs the form that the project's libraries expect."""
+    if "database" not in plan.layers:
+        return
+    dependencies, is_mariadb = project.dependencies, plan.has_mariadb
+    has_sqlalchemy = any(name.endswith(("sqlalchemy", "sqlmodel")) for name in dependencies)
+    if has_sqlalchemy and is_mariadb and "pymysql" in dependencies:
+        plan.app["database_scheme"] = "mysql+pymysql"
+    elif has_sqlalchemy and "psycopg" in dependencies and not is_mariadb:
+        plan.app["database_scheme"] = "postgresql+psycopg"
+    elif is_mariadb and "rails" in dependencies:
+        plan.app["database_scheme"] = "trilogy" if "trilogy" in dependencies else "mysql2"
+    elif not (is_mariadb or has_sqlalchemy) and ("php" in plan.app or project.find(r"Procfile|app\.json")):
+        plan.app["database_scheme"] = "postgres"
     for name in sorted(variables):
-        for pattern, (default_value, mysql_value) in _DATABASE_SELECTORS.items():
-            if "database" in plan.layers and re.fullmatch(pattern, name):
-                plan.environment[name] = mysql_value if is_mysql else default_value
-        if "cache" in plan.layers and _CACHE_SELECTOR.fullmatch(name):
-            plan.environment[name] = "true"
+        if name == "DATABASE_URL" or plan.environment.get(name) == "@@DATABASE_URL@@":
+            if "DATASOURCE" in name or examples.get(name, "").startswith("jdbc:"):
+                protocol = "mysql" if is_mariadb else "postgresql"
+                plan.environment[name] = f"jdbc:{protocol}://@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"
+            elif "+asyncpg" in examples.get(name, "") and not is_mariadb:
+                # This driver refuses the parameter sslmode.
+                plan.environment[name] = f"postgresql+asyncpg://{_URL_FROM_PARTS}"
+
+
+def select_database(project: Project, plan: Plan, variables: Collection[str]) -> None:
+    """Set the variables with which a project that supports several databases selects one."""
+    if "database" not in plan.layers:
+        return
+    samples, chosen = read_examples(project) | plan.image_variables, MARIADB if plan.has_mariadb else POSTGRES
+    words = (
+        values[plan.has_mariadb] for library, values in _SELECTOR_VALUES.items() if library in project.dependencies
+    )
+    known_word = next(words, "")
+    has_choice = find_databases(project.dependencies) != [chosen] or "django" in project.dependencies
+    # If such a program misses its variable, it silently uses SQLite. So even a mention of one counts.
+    mentioned = set(re.findall(r"\b(?!TEST|SHADOW)[A-Z]{2,20}_DATABASE_URL\b", project.code))
+    if len(mentioned) == 1 and SQLITE in find_databases(project.dependencies):
+        plan.environment[min(mentioned)] = "@@DATABASE_URL@@"
+    for name in sorted(filter(_SELECTOR.fullmatch, variables)):
+        is_sample_right = find_databases(samples.get(name, "").split(".")) == [chosen]
+        if value := samples[name] if is_sample_right else known_word:
+            plan.environment[name] = value
+        elif has_choice or name in samples:
+            plan.obstacles.append(f"Set {name} under `environment` to the project's word for {chosen}.")
+
+
+def plan_pooling(project: Project, plan: Plan) -> None:
+    """Offer pooled connections, unless the project shows that it needs sessions. Raises UsageError."""
+    if "database" not in plan.layers or plan.has_mariadb:
+        return
+    signs = sorted(filter(_SESSION_LIBRARY.fullmatch, project.dependencies))
+    if statement := _SESSION_STATEMENT.search(project.code + "\n" + project.read_all(r".*\.sql")):
+        signs.append(quote_input(statement[0].strip("'\"` \n")))
+    has_hidden_migrations = not plan.app.get("before_release") and project.find(r"(?i).*migrat.*")
+    if has_hidden_migrations or "migrat" in plan.app.get("command", ""):
+        signs.append("migrations in its web process")
+    if not project.code.strip() or project.find(UNKNOWN_CODE):
+        signs.append("code that init cannot read")
+    if signs and plan.answers.get("pooling") == "yes":
+        raise UsageError(f"--pooling yes is unsafe: the project uses {signs[0]}, which may need a session")
+    if not signs or "pooling" in plan.answers:
+        text = "Pool the connections, so that requests only wait during a switchover?"
+        answer = plan.choose(Question("pooling", text, "no", choices=("yes", "no")))
+        plan.app |= {"database_pooling": True} if answer == "yes" else {}

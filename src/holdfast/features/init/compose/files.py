@@ -1,0 +1,97 @@
+"""Find the Compose files of a project, and judge whether they describe its production."""
+
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+from holdfast.common.errors import KnownError
+from holdfast.config.sources.project_folder import ProjectFolder
+from holdfast.features.init.compose.report import Report
+from holdfast.features.init.compose.services import Service, read_services
+from holdfast.features.init.compose.variables import Variables
+from holdfast.features.init.development import DEVELOPMENT_COMMAND, DEVELOPMENT_NAME, DEVELOPMENT_SETTING
+from holdfast.features.init.instructions import Stage, read_stages
+
+# The names that Compose looks for, in its order.
+_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDES = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
+_PRODUCTION_NAMES = [name.replace(".", suffix) for name in _NAMES for suffix in (".prod.", ".production.", "-prod.")]
+_DEVELOPMENT_TOOL = re.compile("mailhog|mailpit|maildev|mailcatcher|localstack|selenium.*")
+_SUPPORTING_NAME = re.compile(r"db|database|postgres(ql)?|mysql|mariadb|redis|nginx|proxy|caddy")
+
+
+def find_compose_files(folder: Path) -> list[Path]:
+    """Return the files that Compose would read, unless another has a name for production. Raises KnownError."""
+    reader, variables = ProjectFolder(folder), Variables(os.environ)
+    settings = dict(os.environ)
+    if (file := reader.find_file(".env")) and "COMPOSE_FILE" in reader.read(".env"):
+        settings = variables.read_env_file(file) | settings
+    if names := settings.get("COMPOSE_FILE"):
+        files = [folder / name for name in names.split(settings.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)]
+        if not all(reader.find_file(file.absolute()) for file in files):
+            raise KnownError("COMPOSE_FILE names a file that is not in the project. Name the files with --compose")
+        return files
+    base, production = _find_first(folder, _NAMES), _find_first(folder, _PRODUCTION_NAMES)
+    if not production:
+        return with_override(base)
+    # Such a file either stands alone, or overrides the usual one.
+    is_complete = all(service.image or "build" in service.keys for service in _read_quietly(production))
+    return production if is_complete else base + production
+
+
+def with_override(files: Sequence[Path]) -> list[Path]:
+    """If there is only one file, add its override file, as Compose does."""
+    if len(files) != 1:
+        return list(files)
+    names = _OVERRIDES if files[0].name in _NAMES else (f"{files[0].stem}.override{files[0].suffix}",)
+    return [*files, *_find_first(files[0].parent, names)]
+
+
+def _find_first(folder: Path, names: Sequence[str]) -> list[Path]:
+    return [folder / name for name in names if ProjectFolder(folder).find_file(name)][:1]
+
+
+def _read_quietly(files: Sequence[Path]) -> list[Service]:
+    """Return the services; none if the files are faulty, which only a translation reports."""
+    try:
+        return read_services(files, ProjectFolder(files[0].parent), Variables({"PWD": "."}), Report())
+    except (KnownError, AttributeError, KeyError, TypeError, ValueError):
+        return []
+
+
+def find_unfitness(files: Sequence[Path]) -> str:
+    """Return why Compose files do not describe the production of the code beside them; "" if they do."""
+    services, reader = _read_quietly(files), ProjectFolder(files[0].parent)
+    built = [
+        service for service in services if "build" in service.keys and not _SUPPORTING_NAME.fullmatch(service.name)
+    ]
+    signs = [f"{service.name} {sign}" for service in built if (sign := find_development_sign(service, reader))]
+    signs += [
+        f"{service.name} is for development" for service in services if _DEVELOPMENT_TOOL.fullmatch(service.program)
+    ]
+    return next(iter(signs), "" if built else "it does not build the project" if services else "it cannot be read")
+
+
+def find_development_sign(service: Service, folder: ProjectFolder) -> str:
+    """Return what shows that a service which is built in ``folder`` is for development, as a predicate; or ""."""
+    build = service.keys["build"]
+    context, name = Path(build.get("context", ".")), build.get("dockerfile", "Dockerfile")
+    stages = read_stages(folder.read(context / name))
+    stage = next(
+        (stage for stage in reversed(stages) if build.get("target", "").lower() in ("", stage.name)), Stage()
+    )
+    if DEVELOPMENT_NAME.search(f"{name} {build.get('target', '')} {stage.name}"):
+        return "is built for development"
+    code = {context, *(context / part for part in ("app", "src"))}
+    if "develop" in service.keys or any(mount.is_bind and Path(mount.source) in code for mount in service.mounts):
+        return "mounts the source code"
+    settings = (f"{variable}={value}" for variable, value in (stage.variables | service.environment).items())
+    command = " ".join(service.entrypoint + service.command) or stage.command
+    is_for_development = DEVELOPMENT_COMMAND.search(command) or any(map(DEVELOPMENT_SETTING.fullmatch, settings))
+    return "runs in development mode" if is_for_development else ""
