@@ -13,6 +13,8 @@ _COPY_FLAGS = {
     "--link=true": "",
     **{f"--chmod={mode}": "--chmod=755" for mode in ("+x", "a+x", "a+rx")},
 }
+# Each line `ARG A=$A$A` doubles a value.
+_VALUE_MAX_CHARS = 10_000
 _TARGET_KEYS = {"target", "dst", "destination"}
 
 
@@ -69,7 +71,7 @@ def _with_arguments(
         elif instruction.name == "ARG":
             for name, has_default, default in (word.partition("=") for word in instruction.args):
                 own_value = _expand(default, variables) if has_default else variables.get(name, "")
-                variables[name] = build_args.get(name, own_value)
+                variables[name] = build_args.get(name, own_value[:_VALUE_MAX_CHARS])
 
 
 def _list_origins(instruction: DockerfileInstruction) -> Iterator[str]:
