@@ -239,6 +239,12 @@ def test_a_closed_path_has_no_other_spelling(site, word, refusal, key):
         assert ask(f"app.test{path}", headers).status == refusal
 
 
+@pytest.mark.parametrize("target", ["https://closed.test", "https://closed.test?a", "https://CLOSED.test.:443/a"])
+def test_a_whole_url_in_the_request_line_opens_no_site(site, target):
+    request = ("-H", "Host: app.test", "--http1.1", "--request-target", target, f"https://{EDGES[0]}/")
+    assert site.inside("b", "curl", "-sko/dev/null", "-w%{http_code}", *request) == "403"
+
+
 def test_logins_and_addresses(site):
     assert ask("app.test/admin", login("wrong")).status == 401
     assert ask("app.test/api", {"Authorization": "Bearer own"}).headers["X-Authorization"] == "Bearer own"
