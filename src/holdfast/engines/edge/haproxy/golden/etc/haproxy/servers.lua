@@ -238,6 +238,8 @@ local MAX_FAILED_REPEATS = 100
 -- An application may see a change before the checks do, so a failure waits NOTICE_MS for the news. Once that was in vain
 -- for MAX_UNEXPLAINED failures, the others pass at once until PERIOD_MS is over.
 local NOTICE_MS, MAX_UNEXPLAINED, PERIOD_MS = 500, 3, 10000
+-- Requests that wait must leave room for others.
+local MAX_CONNECTIONS = 8192
 local PENDING_MS, WAIT_STEP_MS = 600, 25
 -- The edge may have a copy of these.
 local ASSETS = { code = true, picture = true, unsaid = true }
@@ -297,12 +299,15 @@ local function is_explained(application)
   return true
 end
 
--- Waits until a request can be repeated, and returns whether it may be. `failures` is as the edge's $failures.
+-- Waits until a request can be repeated, and returns whether it may be. `failures`: see @after_crash in nginx.conf.
 local function wait_for_repeat(txn, failures)
   local application, began_ms = txn:get_var("txn.application"), now_ms()
   local _, crashes = failures:gsub("c", "")
   local age_s = tonumber((txn:get_var("txn.failures") or ""):match(" (.+)") or 0)
-  if #failures > #PAUSES_MS or crashes > MAX_CRASHES or age_s > MAX_AGE_S or not is_explained(application) then
+  if #failures > #PAUSES_MS or crashes > MAX_CRASHES or age_s > MAX_AGE_S then
+    return false
+  end
+  if txn.f:fe_conn() > MAX_CONNECTIONS or not is_explained(application) then
     return false
   end
   -- The first repeat after a crash is sent at once, at any time. It may well find the other servers crashed too.
@@ -328,8 +333,13 @@ core.register_action("judge_error", { "http-res" }, function(txn)
 end)
 
 core.register_action("judge_repeat", { "http-req" }, function(txn)
-  local failures = txn:get_var("txn.failures"):match("^%a+c ")
-  if failures and not wait_for_repeat(txn, failures:sub(1, -2)) then
-    txn:set_var("txn.instead", ASSETS[txn:get_var("txn.kind")] and "@last_copy" or "@failed")
+  local header = txn.sf:req_hdr("X-Holdfast-Failures")
+  txn:set_var("txn.failures", header)
+  -- A repeat after an error has been judged already, and the first one after a crash is always allowed.
+  local failures = header:match("^(%a+c) ")
+  if failures and not wait_for_repeat(txn, failures) then
+    local reply = txn:reply({ status = 200 })
+    reply:add_header("x-accel-redirect", ASSETS[txn:get_var("txn.kind")] and "@last_copy" or "@failed")
+    txn:done(reply)
   end
 end)
