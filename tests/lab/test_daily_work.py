@@ -1,4 +1,4 @@
-"""A developer's day: shells and database clients at a real terminal, piped scripts, and a .env file."""
+"""A developer's day: shells and database clients at a real terminal, piped scripts, a .env file, a rollback."""
 
 import shutil
 import signal
@@ -140,3 +140,15 @@ def test_a_dotenv_file_goes_live_with_one_command(cluster, app, program):
     assert {"low=1", "LOW=2", "EMPTY=", "TEXT=a\n$b"} <= set(variables)
     assert not any("old.example.org" in variable for variable in variables)
     assert cluster.data("plan")["changes"] == []
+
+
+def test_a_rollback_skips_a_release(cluster):
+    for mark in ("second", "third"):
+        (cluster.folder / "site/mark.txt").write_text(mark)
+        assert "app: release " in cluster.holdfast("release", "--app", "app", "-y").stdout
+    first, *_ = cluster.data("release", "list", "--app", "app")["releases"]
+    cluster.holdfast("release", "rollback", first["release"][:12], "--app", "app", "-y")
+    assert "mark.txt" not in cluster.holdfast("app", "run", "--app", "app", "--", "ls").stdout
+    rows = cluster.data("release", "list", "--app", "app")["releases"]
+    assert [row["outcome"] for row in rows] == ["released"] * 3 + ["restored by a rollback"]
+    assert (rows[-1]["release"], rows[-1]["state"]) == (first["release"], "live")
