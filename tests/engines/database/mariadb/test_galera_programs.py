@@ -270,6 +270,18 @@ def test_a_switchover_waits_for_a_long_transaction_but_not_for_ever(
     assert (switchover.wait_for_quiet_moment(session), times_s[-1]) == ({"5"}, waited_s)
 
 
+@pytest.mark.usefixtures("cluster")
+def test_a_member_that_fails_during_the_wait_does_not_become_the_writer(
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    others = {"b": REPLICA}
+    monkeypatch.setattr(switchover, "fetch_states", lambda *_: others)
+    monkeypatch.setattr(switchover, "wait_for_quiet_moment", lambda _: others.clear() or set())
+    with pytest.raises(HostError, match="b cannot take over"):
+        switchover.switch_over(own, Scripted({}), "b")
+    assert not own.drain_file.exists()
+
+
 def test_a_switchover_needs_a_writer_before_and_after(
     own: facts.GaleraFacts, cluster: dict[str, MemberState]
 ) -> None:

@@ -39,9 +39,10 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
     """
     if fetch_state(facts, facts.host).role != WRITER:
         return "this member is not the writer: no switchover is needed"
+    persistent_ids = wait_for_quiet_moment(session)
+    # Only now, because a member may have failed during the wait.
     new_writer = choose_successor(fetch_states(facts, facts.other_members), target)
     try:
-        persistent_ids = wait_for_quiet_moment(session)
         # Until the marker expires, this member's health check tells the routers to send it no new sessions.
         records.write(facts.drain_file, DrainMarker(time.monotonic() + ROUTER_NOTICE_S + 2 * DRAIN_S))
         time.sleep(ROUTER_NOTICE_S)
