@@ -35,6 +35,14 @@ def test_the_balancer_knows_every_server_and_decides_anew_for_each_request() -> 
     assert "server unix:/run/haproxy/web-any.sock" in front
 
 
+def test_a_visitor_stays_with_one_server_also_while_all_fail_their_checks() -> None:
+    made = build_design(cluster_file("edge: {}, app: {source: web, command: x, sticky: true}, database: {}"))
+    for name in ("web", "untested", "restarting"):
+        farm = balancer(made).partition(f"\nbackend {name}_app\n")[2].partition("\nbackend")[0]
+        assert re.findall(r"balance (.*)", farm) == ["hdr(X-Real-IP)"]
+        assert re.findall(r"  server (\S+)", farm) == re.findall(r"use-server (\S+) if !names_host", farm) == [*"abc"]
+
+
 def test_all_hosts_together_cannot_fill_a_database() -> None:
     shares = re.findall(r"default-server .*maxconn (\d+)", balancer(design()))
     assert shares == ["63", "63"], "a third of 200, less what the server's own programs need; of leader and replicas"
