@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 from benchmarks.ordinary import plain_layer
-from benchmarks.visits import Application, ask, count_lost_and_doubled, visiting
+from benchmarks.visits import Application, Visit, ask, count_lost_and_doubled, visiting
 
 from holdfast.engines.database.pgbouncer.spec import PoolerNames
 from tests.support.lab.cluster import LabCluster, own_cluster
@@ -47,6 +47,17 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         yield made
 
 
+def print_evidence(site: LabCluster, visits: list[Visit]) -> None:
+    """Print visits, and what the hosts logged meanwhile."""
+    offset_s = time.time() - time.monotonic()
+    for visit in visits[:40]:
+        print(time.strftime("%T", time.gmtime(visit.began_s + offset_s)), visit)
+    since_s, until_s = min(visit.began_s for visit in visits) - 5, max(visit.ended_s for visit in visits) + 2
+    window = (f"--since=@{since_s + offset_s:.0f}", f"--until=@{until_s + offset_s:.0f}")
+    for host in site.hosts:
+        print(site.inside(host, "journalctl", "--output=short-precise", *window, check=False))
+
+
 @contextmanager
 def unnoticed(site: LabCluster, measured: Measured, slowest_s: float = SLOWEST_S) -> Iterator[None]:
     with visiting(site.vip, (Application(DJANGO), Application(NODE))) as visits:
@@ -55,6 +66,8 @@ def unnoticed(site: LabCluster, measured: Measured, slowest_s: float = SLOWEST_S
         time.sleep(2)
     longest_s = max(visit.ended_s - visit.began_s for visit in visits)
     measured("requests, and the slowest (s)", f"{len(visits)}, {longest_s:.2f}")
+    if noticed := [visit for visit in visits if visit.failed or visit.ended_s - visit.began_s > slowest_s]:
+        print_evidence(site, noticed)
     assert [visit for visit in visits if visit.failed] == []
     assert [count_lost_and_doubled(site.vip, name, visits) for name in (DJANGO, NODE)] == [(0, 0), (0, 0)]
     with measured.in_time():
