@@ -148,6 +148,7 @@ def test_uploads_without_a_known_folder_are_a_doubt(tmp_path):
         {"migrations/1.js": ""},
         {"lock.lua": ""},
         node("pg", "pg-boss"),
+        {"Dockerfile": "FROM php:8.3-apache\nCOPY . .\nEXPOSE 80\n", "index.php": "<?php"},
     ],
 )
 def test_pooling_is_neither_offered_nor_accepted_with_session_state(tmp_path, files):

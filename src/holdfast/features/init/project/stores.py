@@ -172,6 +172,9 @@ def plan_pooling(project: Project, plan: Plan) -> None:
         signs.append("migrations in its web process")
     if not project.code.strip() or project.find(UNKNOWN_CODE):
         signs.append("code that init cannot read")
+    # An older PDO sends DEALLOCATE, which fails behind a pooler and silently rolls the transaction back.
+    if plan.app.get("image") and project.find(r".*\.php"):
+        signs.append("the PHP of a container image")
     if signs and plan.answers.get("pooling") == "yes":
         raise UsageError(f"--pooling yes is unsafe: the project uses {signs[0]}, which may need a session")
     if not signs or "pooling" in plan.answers:
