@@ -37,7 +37,8 @@ def run_init(desk: Desk, example: str, *options: str) -> tuple[dict[str, Any], s
     shutil.copytree(DATA / example, desk.folder / example)
     file = f"{example}/cluster.yaml"
     code, printed, said = desk.holdfast("init", "--compose", f"{example}/compose.yaml", "--file", file, *options)
-    assert code == 0, printed + said
+    # The wiki's cache has no password, so the name of that variable is a guess.
+    assert code == (7 if example == "wiki" else 0), printed + said
     assert desk.holdfast("check", "--file", file)[0] == 0
     text = Path(file).read_text()
     return YAML(typ="safe").load(text)["layers"], printed + said + text

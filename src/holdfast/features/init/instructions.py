@@ -61,6 +61,11 @@ def read_stages(text: str) -> list[Stage]:
     return stages or [Stage()]
 
 
+def find_stage(text: str, target: str) -> Stage:
+    """Return the stage that is built for a target, which may be "" for the last one."""
+    return next((stage for stage in reversed(read_stages(text)) if target.lower() in ("", stage.name)), Stage())
+
+
 def _expand(word: str, variables: Mapping[str, str], escape: str) -> str:
     """Return a word without its quotes. A variable without a value or default stays: the base image may set it."""
     unset = {bare or braced: f"${bare or braced}" for bare, braced in re.findall(r"\$(\w+)|\$\{(\w+)\}", word)}

@@ -131,8 +131,7 @@ def _companion_variables(
             word = "PASS" if part == "PASSWORD" and prefix.upper().endswith("DB") else part
             names = [prefix + (word.lower() if address_name.islower() else word)]
             reason = f"added to override the default {part.lower()}, but its name is a guess: check the image's docs"
-            # Published images mostly follow this convention, but a project's own code has no reason to.
-            report.add(f"{service.name}.environment.{names[0]}", reason, is_obstacle="build" in service.keys)
+            report.add(f"{service.name}.environment.{names[0]}", reason, is_obstacle=True)
         changes |= dict.fromkeys(names, reference)
     return changes
 

@@ -9,9 +9,10 @@ from holdfast.common.errors import KnownError
 from holdfast.config.sources.project_folder import ProjectFolder
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.services import Service, read_services
+from holdfast.features.init.compose.stores import OTHER_DATABASE, PROXY, find_stores
 from holdfast.features.init.compose.variables import Variables
 from holdfast.features.init.development import DEVELOPMENT_COMMAND, DEVELOPMENT_NAME, DEVELOPMENT_SETTING
-from holdfast.features.init.instructions import Stage, read_stages
+from holdfast.features.init.instructions import find_stage
 
 # The names that Compose looks for, in its order.
 _NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -78,14 +79,23 @@ def find_unfitness(files: Sequence[Path]) -> str:
     return next(iter(signs), "" if built else "it does not build the project" if services else "it cannot be read")
 
 
+def list_published_volumes(folder: Path) -> list[str]:
+    """Return the folders that a Compose file keeps for its only site, if that is a published image."""
+    services = _read_quietly(files) if (files := _find_first(folder, (*_PRODUCTION_NAMES, *_NAMES))) else []
+    stores = [store.service for store in find_stores(services, Variables({}))]
+    others = re.compile(f"{PROXY.pattern}|{OTHER_DATABASE.pattern}")
+    sites = [service for service in services if service not in stores and not others.fullmatch(service.program)]
+    if len(sites) != 1 or "build" in sites[0].keys:
+        return []
+    mounts = (mount for mount in sites[0].mounts if mount.key == "volumes" and not mount.is_read_only)
+    return [mount.target for mount in mounts if re.fullmatch(r"(/\w[\w-]*)+", mount.target) and mount.source != "."]
+
+
 def find_development_sign(service: Service, folder: ProjectFolder) -> str:
     """Return what shows that a service which is built in ``folder`` is for development, as a predicate; or ""."""
     build = service.keys["build"]
     context, name = Path(build.get("context", ".")), build.get("dockerfile", "Dockerfile")
-    stages = read_stages(folder.read(context / name))
-    stage = next(
-        (stage for stage in reversed(stages) if build.get("target", "").lower() in ("", stage.name)), Stage()
-    )
+    stage = find_stage(folder.read(context / name), build.get("target", ""))
     if DEVELOPMENT_NAME.search(f"{name} {build.get('target', '')} {stage.name}"):
         return "is built for development"
     code = {context, *(context / part for part in ("app", "src"))}

@@ -18,7 +18,9 @@ from holdfast.core.contract.parts import operator_secret
 from holdfast.core.opening import open_design
 from holdfast.engines.app.shared_folders import find_sqlite_variable
 from holdfast.features.init.compose.layer import Options
+from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.translation import EXAMPLE_DOMAIN, translate
+from holdfast.features.init.instructions import find_stage
 from holdfast.features.init.new_files import write_files
 from holdfast.features.init.planning.first_file import (
     BACKUP_KEY_FILE,
@@ -30,7 +32,10 @@ from holdfast.features.init.planning.first_file import (
     lab_servers,
     place_layers,
 )
-from holdfast.features.init.project.folder import anchor_pattern, read_project
+from holdfast.features.init.project.dockerfile import find_image_faults, read_start
+from holdfast.features.init.project.folder import Plan, Project, anchor_pattern, read_project
+from holdfast.features.init.project.processes import plan_migration
+from holdfast.features.init.project.variables import connect_variables, read_examples
 from holdfast.features.init.steps import cluster_name
 from holdfast.state.vault import Vault
 
@@ -57,6 +62,7 @@ def translate_compose_files(
     for name, options in translation.layers.items():
         if "source" in options:
             project = read_project(file.parent / options["source"])
+            _add_needs(name, options, project, translation.report)
             exclude = project.list_exclusions(options["image"])
             exclude += [
                 anchor_pattern(path[1:]) for path in options.get("exclude", ()) if not is_excluded(path[1:], exclude)
@@ -97,6 +103,39 @@ def translate_compose_files(
         return False
     say("Next: holdfast check")
     return not translation.report.obstacles
+
+
+def _add_needs(layer: str, options: Options, project: Project, report: Report) -> None:
+    """Add or report what a project that is built here needs, and its Compose file leaves to a manual step."""
+    stage = find_stage(project.read(options["image"]), options.get("build_target", ""))
+    commands = (each.get("command", "") for each in (options, *options.get("workers", {}).values()))
+    start = read_start(project, stage, " ".join((stage.command, options.get("before_release", ""), *commands)))
+    plan = Plan(tuple(options.get("domains", ())), app={"image": options["image"]})
+    plan.obstacles += find_image_faults(project, f"{project.read_scripts([options['image']])}\n{start}")
+    if options.get("database") != "none" and "before_release" not in options:
+        plan.layers["database"] = {}
+        plan_migration(project, plan, start)
+        # The translation has connected the database already.
+        plan.layers.clear()
+    for question in (question for question in plan.open_questions if question.doubt):
+        plan.obstacles.append(
+            f"{question.doubt} Set `before_release` if it is needed; the guess is `{question.guess}`"
+        )
+    # Compose users copy the sample to .env, which the image then has. A release does not.
+    given_names = {*options.get("environment", ()), *options.get("secrets", ()), *stage.variables}
+    if plan.addresses and (names := read_examples(project).keys() - given_names):
+        other_names = ", ".join(sorted(connect_variables(plan, names)))
+        for key, additions in (("environment", plan.environment), ("secrets", plan.secrets)):
+            for name in additions:
+                report.add(f"{layer}.{key}.{name}", "added, because the project's sample of .env has it")
+        options["environment"] = options.get("environment", {}) | plan.environment
+        options["secrets"] = [*options.get("secrets", ()), *plan.secrets]
+        for key in [key for key in ("environment", "secrets") if not options[key]]:
+            del options[key]
+        if other_names:
+            report.add(layer, f"these variables of the sample are not set. Use holdfast secret set: {other_names}")
+    for obstacle in plan.obstacles:
+        report.add(f"{layer}.build", obstacle, is_obstacle=True)
 
 
 def _find_project(compose_file: Path, file: Path) -> ProjectFolder:

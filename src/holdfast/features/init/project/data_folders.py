@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 
 from holdfast.config.sources.tree import is_excluded
+from holdfast.features.init.compose.files import list_published_volumes
 from holdfast.features.init.project.folder import Plan, Project
 from holdfast.features.init.project.stores import SQLITE, find_databases
 
@@ -52,7 +53,12 @@ def plan_uploads(project: Project, plan: Plan, volumes: Sequence[str], has_sqlit
     if not volumes and re.search(r"has_(one|many)_attached|has_rich_text", project.code):
         guess.append("storage")
     has_uploads = _UPLOAD_CODE.search(project.code) or any(map(_UPLOAD_LIBRARY.fullmatch, project.dependencies))
-    if not guess and (has_uploads or has_sqlite or SQLITE in find_databases(project.dependencies)):
+    may_use_sqlite = SQLITE in find_databases(project.dependencies) or (
+        "database" not in plan.layers and "backends.sqlite3" in project.code
+    )
+    if plan.has_own_image and not guess and (guess := list_published_volumes(project.folder)):
+        doubt = "The Compose file gives volumes to a published image, which may be this one."
+    elif not guess and (has_uploads or has_sqlite or may_use_sqlite):
         doubt = f"The program {'takes uploads' if has_uploads else 'has code for SQLite'}, but its folder is unknown."
     elif guess and not volumes and plan.work_dir == "/":
         doubt = "The Dockerfile does not say where the program's folders are."
@@ -71,6 +77,10 @@ def keep_on_one_server(plan: Plan) -> None:
     """Make the application's folders local, because SQLite would be damaged in shared ones."""
     plan.layers.pop("uploads", None)
     plan.app |= {"volumes": dict.fromkeys(plan.app.get("volumes", ()), "local"), "local": plan.app.get("files", [])}
+    if not (plan.app["volumes"] or plan.app["local"]):
+        plan.obstacles.append(
+            "SQLite's file would be lost, because no folder is kept. Name its folder with --uploads."
+        )
     plan.to_do.append("One server runs the site. SQLite's file must be in one of the folders that are backed up.")
 
 

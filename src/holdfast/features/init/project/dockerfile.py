@@ -22,7 +22,7 @@ from holdfast.features.init.project.folder import (
     Question,
     read_project,
 )
-from holdfast.features.init.project.processes import read_procfile
+from holdfast.features.init.project.processes import STORE_PORTS, read_procfile
 from holdfast.features.init.project.program import plan_program
 
 _FILE_NAME = re.compile(r"([\w.-]+/){0,3}(?i:(Docker|Container)file([._-][\w.-]+)?|[\w.-]+\.Dockerfile)")
@@ -30,7 +30,7 @@ _USUAL_PLACE = re.compile(r"((\.?docker|build|container|deploy(ment)?|packag(e|i
 _OTHER_FILE = re.compile(r"(.*/)?(vendor|docs?|examples?|\.(?!docker)[^/]+)/.*|.*\.(dockerignore|md|j2|template)")
 _SERVICE_IMAGE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|redis|mongo|elasticsearch)([:@].*)?")
 # Base images that listen on port 80 without the Dockerfile saying so.
-_WEB_SERVER_IMAGE = re.compile(r"nginx(?!-unprivileged)|httpd|apache|caddy")
+_WEB_SERVER_IMAGE = re.compile(r"nginx(?!-unprivileged)|httpd|apache|caddy|franken")
 # Ports of SSH, mail, TLS, databases, debuggers and metrics.
 _OTHER_PORTS = (22, 25, 443, 2019, 2222, 3306, 5432, 6379, 8443, 9090, 9229)
 
@@ -77,7 +77,7 @@ def _read_dockerfile(project: Project, name: str) -> Dockerfile:
         fault = "it is meant for development"
     elif not stage.base or _SERVICE_IMAGE.fullmatch(stage.base):
         fault = "it builds no web application"
-    elif "fpm" in stage.base and stage.find_last("CMD") in ("", "php-fpm") and "nginx" not in project.read(name):
+    elif _speaks_fastcgi(stage) and "nginx" not in project.read_scripts([name]):
         fault = "its image speaks FastCGI instead of HTTP"
     elif env_files:
         fault = f"it copies {env_files[0]}, whose passwords stay on this computer"
@@ -86,6 +86,12 @@ def _read_dockerfile(project: Project, name: str) -> Dockerfile:
     elif not copies_code and project.find(MANIFESTS):
         fault = "it does not copy the project's code"
     return Dockerfile(name, stage, stage is stages[-1], context, fault)
+
+
+def _speaks_fastcgi(stage: Stage) -> bool:
+    """Return whether a stage leaves the command to PHP-FPM, or to a base image for PHP without a web server."""
+    is_bare = not (stage.command or stage.list_words("EXPOSE") or _WEB_SERVER_IMAGE.search(stage.base))
+    return ("fpm" in stage.base and stage.find_last("CMD") in ("", "php-fpm")) or ("php" in stage.base and is_bare)
 
 
 def _is_for_development(stage: Stage) -> bool:
@@ -119,21 +125,46 @@ def plan_dockerfile(project: Project, plan: Plan) -> None:
         plan.app["build_target"] = stage.name
     if dockerfile.fault:
         plan.obstacles.append(f"{dockerfile.name} cannot be used: {dockerfile.fault}.")
+    recipe = project.read_scripts([dockerfile.name])
     if project.find(f"{re.escape(dockerfile.context)}/({MANIFESTS})"):
         project = read_project(project.folder / dockerfile.context)
     plan.work_dir = posixpath.join("/", *stage.list_words("WORKDIR"))
     plan.image_variables = stage.variables
-    scripts = (name for name in project.names if posixpath.basename(name) in re.split(r"[\s/]", stage.command))
-    start = "\n".join((stage.command, *map(project.read, scripts)))
-    if re.search(r"\b(npm|pnpm|yarn|bun)\b", start):
-        start += "".join(f"\n{text}" for name, text in project.scripts.items() if name.removeprefix("pre") in start)
+    start = read_start(project, stage, stage.command)
+    plan.obstacles += find_image_faults(project, f"{recipe}\n{start}")
     _plan_port(plan, stage, start)
     procfile = read_procfile(project)
     if stage.command and procfile.pop("web", ""):
         plan.assumed.append("The image's own command counts, instead of `web` in the Procfile.")
-    if procfile.keys() - {"release"} and stage.find_last("ENTRYPOINT") and not stage.find_last("CMD"):
+    ignores_commands = stage.find_last("ENTRYPOINT") and not stage.find_last("CMD") and "$@" not in start
+    if procfile.keys() - {"release"} and ignores_commands:
         plan.obstacles.append("The image's ENTRYPOINT gets the workers' commands as arguments. Make it a CMD.")
     plan_program(project, plan, procfile, start, list(_list_volumes(plan, stage)))
+
+
+def read_start(project: Project, stage: Stage, command: str) -> str:
+    """Return a command of an image, with the project's scripts that it runs. COPY may have renamed them."""
+    words = set(re.split(r"[\s/]", command)) - {"", "."}
+    copies = (each.args for each in stage.instructions if each.name in ("COPY", "ADD"))
+    words |= {posixpath.basename(paths[0]) for paths in copies if posixpath.basename(paths[-1]) in words}
+    start = f"{command}\n{project.read_scripts(name for name in project.names if posixpath.basename(name) in words)}"
+    if re.search(r"\b(npm|pnpm|yarn|bun)\b", start):
+        start += "".join(f"\n{text}" for name, text in project.scripts.items() if name.removeprefix("pre") in start)
+    return start
+
+
+def find_image_faults(project: Project, recipe: str) -> Iterator[str]:
+    """Yield why an image is not ready for production. ``recipe`` is its Dockerfile with all that it starts."""
+    files = project.find(r".*settings.*\.py") if "django" in project.dependencies else []
+    settings = project.read_scripts(files)
+    is_fixed = len(files) == 1 and "import *" not in settings and "DJANGO_SETTINGS_MODULE" not in recipe
+    if is_fixed and re.findall(r"(?m)^ *DEBUG *= *(\w+)", settings) == ["True"]:
+        yield f"{files[0]} always sets DEBUG, which shows visitors the code. Change that, or use --kind django."
+    has_assets = "rails" in project.dependencies and project.find("app/assets/.*")
+    compiles_live = "assets.compile = true" in project.read_scripts(["config/environments/production.rb"])
+    scripts = project.read_scripts(re.findall(r"[\w./-]+", recipe))
+    if has_assets and not (compiles_live or "precompile" in recipe + scripts or project.count_files("public/assets")):
+        yield "The image lacks its assets. Add `RUN bundle exec rails assets:precompile` to the Dockerfile."
 
 
 def _choose_dockerfile(project: Project, plan: Plan) -> Dockerfile:
@@ -167,6 +198,7 @@ def _plan_port(plan: Plan, stage: Stage, start: str) -> None:
     pattern = r"http://(?:localhost|127\.0\.0\.1)(?::(\d{1,5}))?[^/\s]*(/[\w/.-]*+)(?!\$)"
     check = re.search(pattern, stage.find_last("HEALTHCHECK"))
     named = re.findall(r"(?:0\.0\.0\.0:|--port[= ]|-b :|--bind :)(\d{1,5})\b", stage.command if ports else start)
+    named = [port for port in named if port not in STORE_PORTS]
     if check and check[1]:
         named.insert(0, check[1])
     named += re.findall(r"^\d{1,5}$", stage.variables.get("PORT", ""))

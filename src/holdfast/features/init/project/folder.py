@@ -5,6 +5,7 @@ import os
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -30,6 +31,7 @@ _PHP_CODE = ("*.php", "vendor", "/wp-admin", "/wp-includes", *_WORDPRESS_CODE)
 _IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
 _LOCK_FILE = re.compile(r".*([.-]lock(b|\.json|\.yaml)?|go\.sum|\.ruby-version|\.tool-versions)")
 _SQLITE_HEADER = "SQLite format 3\0"
+_MAX_CODE_CHARS = 200_000_000
 # GlusterFS needs this long to write a small file (docs/measured.md).
 _SHARED_FILE_WRITE_MS = 13
 # The Dockerfile that `init` writes.
@@ -37,7 +39,7 @@ IMAGE_FILE = "Dockerfile.holdfast"
 # The files that list dependencies, in all languages.
 MANIFESTS = (
     r"(package|composer)\.json|requirements(?!.*(dev|test|doc))[\w./-]*\.txt|(pyproject|Cargo)\.toml|Pipfile|Gemfile"
-    r"|go\.mod|pom\.xml|build\.gradle(\.kts)?|mix\.exs|[\w.]+\.csproj"
+    r"|go\.mod|pom\.xml|build\.gradle(\.kts)?|mix\.exs|[\w.-]+\.(csproj|gemspec)"
 )
 # The files of languages whose dependencies `init` cannot read.
 UNKNOWN_CODE = r".*\.(c|cgi|clj|cpp|cr|dart|erl|hs|lua|ml|nim|pl|scala|swift|zig)"
@@ -94,7 +96,9 @@ class Project:
         words = set[str]()
         for name in self.find(rf"([\w.-]+/){{0,2}}({MANIFESTS})"):
             if name.endswith("package.json"):
-                words.update(self.read_section(name, "dependencies"))
+                # In a subfolder, such a file may be a template. Whatever builds with the top one reports its errors.
+                with suppress(KnownError):
+                    words.update(self.read_section(name, "dependencies"))
             else:
                 text = re.sub(r"(?m)\0|#.*|^.*// indirect", "", self.read(name))
                 words.update(re.findall(r"[\w-]+", text.lower()))
@@ -110,8 +114,19 @@ class Project:
         return [name for name in self.names if re.fullmatch(pattern, name) and not _IRRELEVANT_FOLDER.match(name)]
 
     def read_all(self, pattern: str) -> str:
-        """Return the joined texts of the files that `find` returns."""
-        return "\n".join(map(self.read, self.find(pattern)))
+        """Return the joined texts of the files that `find` returns. Raises KnownError if they are too long."""
+        texts, length = [], 0
+        for name in self.find(pattern):
+            texts.append(self.read(name))
+            if (length := length + len(texts[-1])) > _MAX_CODE_CHARS:
+                raise KnownError(
+                    f"{self.folder} has too much code to read, at {name!r}. Run init in the site's folder"
+                )
+        return "\n".join(texts)
+
+    def read_scripts(self, names: Iterable[str]) -> str:
+        """Return the joined texts of shell scripts or Dockerfiles, without their comments."""
+        return re.sub(r"(?m)^[ \t]*#.*", "", "\n".join(map(self.read, dict.fromkeys(names))))
 
     def count_files(self, folder: str) -> int:
         """Return the number of files below a folder, other than hidden ones such as .gitignore."""

@@ -14,6 +14,7 @@ _JAVA_VERSION = re.compile(
     r"(?:java\.(?:runtime\.)?version[>=]|compiler\.(?:release|source)>|JavaLanguageVersion\.of\(|jvmToolchain\("
     r"""|sourceCompatibility\W+(?:JavaVersion\.VERSION_)?)\s*(?:1[._])?(\d{1,2})"""
 )
+_VALIDATED_SETTINGS = re.compile(r'@Validated\s+@ConfigurationProperties\((?:\w+ *= *)?"([\w.-]+)"')
 
 
 def add_assets(project: Project, toolchain: Toolchain) -> None:
@@ -103,3 +104,8 @@ def plan_java(project: Project, plan: Plan) -> None:
     is_spring = "springframework" in project.dependencies
     command = "java -Dserver.port=$PORT -jar app.jar"
     plan_language(project, plan, toolchain, command, "" if is_spring else "The archive may not start a web server.")
+    settings = project.read_scripts(project.find(r"(.*/)?main/resources/application\.(properties|ya?ml)"))
+    for prefix in sorted(set(_VALIDATED_SETTINGS.findall(project.code))):
+        if not re.search(rf"\b{re.escape(prefix.rpartition('.')[2])}[.:]", settings):
+            name = prefix.upper().replace(".", "_").replace("-", "")
+            plan.to_do.append(f"Spring checks {prefix}.* at its start. Set them under `environment`, as {name}_*.")

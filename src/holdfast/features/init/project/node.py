@@ -101,11 +101,13 @@ def list_asset_builds(project: Project, has_node: bool = False, skips_top: bool 
     for manifest in project.find(_FRONTEND_MANIFEST):
         folder, scripts = manifest.removesuffix("package.json"), project.read_section(manifest, "scripts")
         script = next((name for name in ("build", "production", "prod") if name in scripts), "")
-        if script and (folder or not skips_top):
+        # Yarn can install packages straight into a folder that is served.
+        is_served = "modules-folder" in project.read(f"{folder}.yarnrc")
+        if (script or is_served) and (folder or not skips_top):
             name, package, install = _find_manager(project, folder)
             node = "" if has_node else choose_node(project)
             options = " ".join(f"--package={each}" for each in (node and f"node@{node}", package) if each)
-            command = f"{install} && {name} run {script}"
+            command = f"{install} && {name} run {script}" if script else install
             command = f"npx --yes {options} --call {shlex.quote(command)}" if options else command
             yield f"(cd {folder} && {command} && rm -rf node_modules)" if folder else command
 

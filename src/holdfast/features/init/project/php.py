@@ -40,6 +40,7 @@ _COMPOSER_INSTALL = "composer install --no-dev --no-interaction --optimize-autol
 _DOCUMENT_ROOTS = ("public", "public_html", "web", "webroot", "htdocs", "www", ".")
 # Code that connects to each database, with PDO or with that database's own extension.
 _DRIVER_USES = {"mysql": r"mysql:|\bmysqli", "pgsql": r"pgsql:|\bpg_connect", "sqlite": r"sqlite:|\bSQLite3\b"}
+_SAMPLE_WORD = "[._-](dist|example|sample|template)"
 _WORDPRESS_EXAMPLE = Path(__file__).parents[3] / "demo-files/wordpress"
 # The folder for the generated WordPress files. The build copies them over the project's own files.
 _WORDPRESS_OVERLAY = "holdfast-wordpress"
@@ -193,10 +194,17 @@ def plan_php(project: Project, plan: Plan) -> None:
     plan.found.append("A PHP site." if root == "." else f"A PHP site in {root}/.")
     if "vendor/autoload.php" in project.names:
         plan.app["install"] = False
+    builds = list(list_asset_builds(project))
+    if not all(command.startswith("npm ") for command in builds):
+        # By itself, a release uses only Debian's npm, and only in the top folder.
+        composer = [_COMPOSER_INSTALL] if "composer.json" in project.names and "install" not in plan.app else []
+        plan.app |= {"install": False, "build": [*composer, *builds]}
+        plan.app["build_packages"] = ["composer", "git", "npm"]
     code, examples = project.read_all(r".*\.php"), read_examples(project)
     names = find_variables(project.code + code) | examples.keys()
     if "symfony.lock" in project.names and root != ".":
         _plan_symfony(project, plan)
+    _report_missing_settings(project, plan, code)
     database = plan_database(project, plan, _guess_php_database(project, code))
     plan.app |= {"database_tls": False} if "database" in plan.layers else {}
     _plan_php_folders(project, plan, code)
@@ -212,6 +220,18 @@ def plan_php(project: Project, plan: Plan) -> None:
     # PHP keeps its sessions in the cache by itself, so the code need not know its address.
     plan_cache(project, plan, "composer.json" in project.names or starts_sessions(Tree(project.names, project.read)))
     connect_variables(plan, names)
+
+
+def _report_missing_settings(project: Project, plan: Plan, code: str) -> None:
+    """Add an obstacle for each file that the code requires, but of which the project has only a sample."""
+    for sample in project.find(rf".*({_SAMPLE_WORD}\.php|\.php{_SAMPLE_WORD})"):
+        name = re.sub(_SAMPLE_WORD, "", posixpath.basename(sample))
+        # The copy belongs beside the sample, or in a folder there such as data/.
+        copies = project.find(
+            rf"{re.escape(sample.removesuffix(posixpath.basename(sample)))}(\w+/)?{re.escape(name)}"
+        )
+        if not copies and re.search(rf"\brequire[^;]{{,200}}['\"/]{re.escape(name)}", code):
+            plan.obstacles.append(f"The code requires {name}. Make it from {sample}, with getenv() for passwords.")
 
 
 def _plan_symfony(project: Project, plan: Plan) -> None:

@@ -8,9 +8,11 @@ from holdfast.features.init.planning.units import slugify
 from holdfast.features.init.project.folder import Plan, Project, Question
 
 # Heroku's own pattern for a line of a Procfile.
-_PROCESS = re.compile(r"(?m)^\ufeff?([A-Za-z0-9_-]+)[ \t]*:[ \t]*(\S.*?)\s*$")
+_PROCESS = re.compile(r"(?m)^\ufeff?([A-Za-z0-9_-]+)[ \t]*:[ \t]*(\S(?:.*\S)?)")
 # These processes are started by hand.
 _INTERACTIVE_NAMES = ("console", "rake", "shell")
+# A script that names one of these waits for a database or a cache.
+STORE_PORTS = ("3306", "5432", "6379", "27017")
 # Several schedulers would start each job several times.
 _SCHEDULER = re.compile(r"clock|beat|schedul|cron|\s-B\b")
 _QUEUES = frozenset({"celery", "rq", "django-rq", "dramatiq", "huey", "sidekiq", "resque", "delayed_job"})

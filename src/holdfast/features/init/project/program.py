@@ -20,6 +20,7 @@ from holdfast.features.init.project.variables import (
     fill_variables,
     find_variables,
     read_examples,
+    report_other_secrets,
     report_unconnected,
 )
 
@@ -69,6 +70,7 @@ def plan_program(
     # An image's own values stay, except for passwords, which are the same for all its users.
     passwords = [name for name in other_names if is_secret(name, plan.image_variables.get(name, ""))]
     fill_variables(plan, project, passwords, is_required=True)
+    report_other_secrets(plan, other_names - {*examples, *plan.secrets})
     report_unconnected(plan, names)
     if "database" in plan.layers and not plan.work_dir and dependencies & {"pg", "pg-promise"}:
         # Many programs give the driver no port. It then reads PGPORT, or uses 5432, which is wrong in a cluster.

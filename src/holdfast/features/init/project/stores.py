@@ -130,8 +130,10 @@ def plan_urls(project: Project, plan: Plan, variables: Collection[str], examples
         plan.app["database_scheme"] = "postgres"
     for name in sorted(variables):
         if name == "DATABASE_URL" or plan.environment.get(name) == "@@DATABASE_URL@@":
-            if "DATASOURCE" in name or examples.get(name, "").startswith("jdbc:"):
-                protocol = "mysql" if is_mariadb else "postgresql"
+            if "DATASOURCE" in name or examples.get(name, "").startswith("jdbc:") or f"{name}:jdbc:" in project.code:
+                # Each driver accepts only its own name.
+                mysql = "mariadb" if "mariadb-java-client" in dependencies else "mysql"
+                protocol = mysql if is_mariadb else "postgresql"
                 plan.environment[name] = f"jdbc:{protocol}://@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"
             elif "+asyncpg" in examples.get(name, "") and not is_mariadb:
                 # This driver refuses the parameter sslmode.
@@ -152,12 +154,25 @@ def select_database(project: Project, plan: Plan, variables: Collection[str]) ->
     mentioned = set(re.findall(r"\b(?!TEST|SHADOW)[A-Z]{2,20}_DATABASE_URL\b", project.code))
     if len(mentioned) == 1 and SQLITE in find_databases(project.dependencies):
         plan.environment[min(mentioned)] = "@@DATABASE_URL@@"
+    _select_spring_profile(project, plan, chosen)
     for name in sorted(filter(_SELECTOR.fullmatch, variables)):
         is_sample_right = find_databases(samples.get(name, "").split(".")) == [chosen]
         if value := samples[name] if is_sample_right else known_word:
             plan.environment[name] = value
         elif has_choice or name in samples:
             plan.obstacles.append(f"Set {name} under `environment` to the project's word for {chosen}.")
+
+
+def _select_spring_profile(project: Project, plan: Plan, database: str) -> None:
+    """Activate the profile that is named after the database, instead of that of another one."""
+    files = project.find(r"(.*/)?resources/application-\w+\.(properties|ya?ml)")
+    profiles = (re.split("[-.]", name)[-2] for name in files)
+    if profile := next((name for name in profiles if find_databases([name]) == [database]), ""):
+        settings = project.read_all(r"(.*/)?main/resources/application\.(properties|ya?ml)")
+        match = re.search(r"(?m)^(?:spring\.profiles\.| +)active *[=:] *([\w, -]+)", settings)
+        active = re.findall(r"[\w-]+", match[1] if match else "")
+        kept = [name for name in active if not (find_databases([name]) or name in ("h2", "hsqldb", "dev", "local"))]
+        plan.environment["SPRING_PROFILES_ACTIVE"] = ",".join((*kept, profile))
 
 
 def plan_pooling(project: Project, plan: Plan) -> None:

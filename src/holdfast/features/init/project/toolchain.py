@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from holdfast.core.contract.templates import render
 from holdfast.features.init.planning.first_file import add_stamp
 from holdfast.features.init.project.folder import IMAGE_FILE, Plan, Project, Question
-from holdfast.features.init.project.processes import read_procfile
+from holdfast.features.init.project.processes import STORE_PORTS, read_procfile
 from holdfast.features.init.project.program import plan_program
 
 
@@ -65,11 +65,12 @@ def plan_language(project: Project, plan: Plan, toolchain: Toolchain, command: s
     command = plan.choose(Question("command", "Which command starts the web server?", command, doubt))
     script_names = re.findall(r"[\w:./-]+", command)
     scripts = (project.scripts.get(prefix + name, "") for name in script_names for prefix in ("", "pre"))
-    start = "\n".join((command, *scripts, *map(project.read, script_names)))
+    start = "\n".join((command, *scripts, project.read_scripts(script_names)))
     plan_program(project, plan, procfile, start)
     plan.app["command"] = command
-    if (port := re.search(r"(?:0\.0\.0\.0:|-p |--port[= ]|PORT=)(\d{4,5})\b", start)) or "port" in plan.answers:
-        plan.choose_port(int(port[1]) if port else 0)
+    named = re.findall(r"(?:0\.0\.0\.0:|-p |--port[= ]|\bPORT=)(\d{4,5})\b", start)
+    if (port := next((port for port in named if port not in STORE_PORTS), 0)) or "port" in plan.answers:
+        plan.choose_port(int(port))
     finish_plan(plan, toolchain, list_placeholders(plan))
 
 

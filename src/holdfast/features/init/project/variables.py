@@ -134,8 +134,15 @@ def fill_variables(plan: Plan, project: Project, names: Collection[str], is_requ
     is a secret, because anybody could forge signatures made with an empty key.
     """
     examples, copied_names, missing_names = read_examples(project), [], []
+    # One password or unfit value shows that a whole group, such as QUEUE_*, describes the developer's service.
+    unfit_names = (
+        name for name, text in examples.items() if is_secret(name, "any value") or _UNFIT_EXAMPLE.search(text)
+    )
+    unfit_groups = {name.rpartition("_")[0] for name in unfit_names if name in names} - {""}
     for name in sorted(names):
         example = examples.get(name, "")
+        if not is_required and (name.rpartition("_")[0] in unfit_groups or THIRD_PARTY_SECRET.fullmatch(name)):
+            example = ""
         # A secret beside an ID or a key, as in FORUM_ID and FORUM_SECRET, comes from somebody else.
         has_partner = any(re.sub("SECRET(_KEY)?$", end, name) in examples.keys() - {name} for end in ("ID", "KEY"))
         is_private = is_secret(name, "any value") or has_secret(example)
@@ -157,6 +164,14 @@ def fill_variables(plan: Plan, project: Project, names: Collection[str], is_requ
     if missing_names:
         state = "are required, and are empty or random for now" if is_required else "still lack a value"
         plan.to_do.append(f"These variables {state}. Use holdfast secret set: {', '.join(missing_names)}.")
+
+
+def report_other_secrets(plan: Plan, names: Iterable[str]) -> None:
+    """List the secrets among variables that the code reads, but that no sample file explains."""
+    if secrets := sorted(name for name in names if is_secret(name, "any value") and name.isupper()):
+        plan.to_do.append(
+            f"The code also reads these secrets. If it needs them, use holdfast secret set: {', '.join(secrets)}."
+        )
 
 
 def report_local_data(plan: Plan, project: Project) -> None:

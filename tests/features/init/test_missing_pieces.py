@@ -1,0 +1,138 @@
+"""What a project needs besides its build. `init` adds it or names it, and copies no developer's settings."""
+
+import pytest
+
+from holdfast.common.errors import Exit, KnownError
+from holdfast.features.init.project import folder
+from tests.support.cli import Desk
+from tests.support.init_projects import DJANGO, list_doubts, make_plan, read_layers, write_files
+
+DOCKERFILE = "FROM a\nWORKDIR /srv\nCOPY . .\nEXPOSE 3000\nCMD serve\n"
+IMAGE = {"Dockerfile": DOCKERFILE}
+RAILS = IMAGE | {"Gemfile": "gem 'rails'\ngem 'pg'", "db/schema.rb": ""}
+BUILT = "services:\n  web: {build: ., ports: ['3000'], environment: {DATABASE_URL: 'postgres://db/a'}}\n"
+BUILT += "  db: {image: postgres}\n"
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch, capsys):
+    return Desk(tmp_path, monkeypatch, capsys)
+
+
+def init(desk, files):
+    write_files(desk.folder, files)
+    code, printed, said = desk.holdfast("init")
+    return code, " ".join((printed + said).split())
+
+
+def test_a_guessed_name_for_a_published_image_does_not_end_well(desk):
+    text = "services:\n  web: {image: web, ports: ['80'], environment: [DB_HOST=db]}\n  db: {image: postgres}"
+    code, output = init(desk, {"compose.yaml": text})
+    assert (code, "its name is a guess" in output) == (Exit.UNFIT, True)
+
+
+def test_a_site_that_compose_builds_gets_what_its_sample_asks_for(desk):
+    sample = "JWT_SECRET=\nBASE_URL=http://localhost\nSMTP_HOST=\nDATABASE_URL=a"
+    code, output = init(desk, IMAGE | {"compose.yaml": BUILT, ".env.example": sample})
+    web = read_layers()["web"]
+    assert (code, web["secrets"], web["environment"]["BASE_URL"]) == (Exit.OK, ["JWT_SECRET"], "https://10.77.0.100")
+    assert "secret set: SMTP_HOST" in output
+
+
+@pytest.mark.parametrize(("line", "code"), [("# rails db:migrate", Exit.UNFIT), ("rails db:migrate", Exit.OK)])
+def test_a_site_that_compose_builds_must_be_migrated(desk, line, code):
+    files = {"compose.yaml": BUILT, "Dockerfile": f"{DOCKERFILE}CMD ./start.sh", "start.sh": line}
+    assert init(desk, RAILS | files)[0] == code
+
+
+@pytest.mark.parametrize(
+    ("files", "words", "is_obstacle"),
+    [
+        (RAILS | {"app/assets/a.css": "", "Dockerfile": f"{DOCKERFILE}# precompile"}, "its assets", True),
+        (RAILS | {"app/assets/a.css": "", "Dockerfile": f"{DOCKERFILE}RUN rake assets:precompile"}, "assets", False),
+        (IMAGE | DJANGO | {"shop/settings.py": "DEBUG = True"}, "DEBUG", True),
+        (IMAGE | DJANGO | {"shop/settings.py": "DEBUG = True\nif live:\n    DEBUG = False"}, "DEBUG", False),
+        ({"index.php": "require __DIR__ . '/config.php';", "config-sample.php": ""}, "config.php", True),
+        ({"index.php": "require_once('a/db.php');", "a/db.php.dist": ""}, "db.php", True),
+        ({"index.php": "require 'db.php';", "db-dist.php": "", "lib/drivers/db.php": ""}, "db.php", True),
+        (IMAGE | {"Gemfile": "gemspec", "a.gemspec": "add_dependency 'rails'", "app/assets/a": ""}, "assets", True),
+        ({"index.php": "require 'db.php';", "db.example.php": "", "db.php": ""}, "db.php", False),
+        ({"index.php": "@include 'db.php';", "db.example.php": ""}, "db.php", False),
+    ],
+)
+def test_a_step_that_the_project_leaves_to_its_users_is_named(tmp_path, files, words, is_obstacle):
+    assert (words in " ".join(make_plan(tmp_path, files).obstacles)) == is_obstacle
+
+
+def test_an_entrypoint_is_read_under_its_new_name(tmp_path):
+    files = {"Dockerfile": 'FROM a\nCOPY . .\nCOPY run.sh /bin/entry\nEXPOSE 80\nENTRYPOINT ["/bin/entry"]'}
+    files |= {"run.sh": 'rails db:migrate\nexec "$@"', "Procfile": "worker: jobs"}
+    plan = make_plan(tmp_path, RAILS | files)
+    assert (plan.obstacles, list_doubts(plan)) == ([], [])
+
+
+def test_a_port_that_a_script_waits_for_is_not_the_sites(tmp_path):
+    script = {"start.sh": "pg_isready -p 5432 --port=5432\nSMTP_PORT=1025 serve"}
+    assert "port" not in make_plan(tmp_path, script | {"requirements.txt": "a", "Procfile": "web: sh start.sh"}).app
+    assert "port" in list_doubts(make_plan(tmp_path, {"Dockerfile": "FROM a\nCOPY . .\nCMD sh start.sh"}))
+
+
+@pytest.mark.parametrize(
+    ("base", "is_used"), [("maker/base:php-8.3\n# Put nginx before it.", False), ("php:8.3-apache", True)]
+)
+def test_an_image_for_php_needs_a_web_server(tmp_path, base, is_used):
+    assert ("image" in make_plan(tmp_path, {"Dockerfile": f"FROM {base}\nCOPY . .", "index.php": ""}).app) == is_used
+
+
+@pytest.mark.parametrize("files", [IMAGE, {"index.php": ""}])
+def test_sqlite_without_a_folder_is_an_obstacle(tmp_path, files):
+    assert "would be lost" in make_plan(tmp_path, files, database="sqlite", uploads="none").obstacles[0]
+
+
+def test_the_volumes_of_the_published_image_are_the_guess(tmp_path):
+    text = "services:\n  web: {image: web, volumes: ['./a:/data', './a.ini:/a.ini']}\n"
+    plan = make_plan(tmp_path, IMAGE | {"compose.yaml": text + "  db: {image: redis, volumes: ['b:/b']}"})
+    assert (plan.app["volumes"], "uploads" in list_doubts(plan)) == ({"/data": "shared"}, True)
+
+
+def test_the_rest_of_somebody_elses_account_is_not_copied(tmp_path):
+    sample = "FORUM_ID=75\nFORUM_SECRET=a\nSTRIPE_SKEY=sk_test_1\nQUEUE_HOST=localhost\nQUEUE_PORT=1025\nSITE_TITLE=A"
+    assert make_plan(tmp_path, IMAGE | {".env.example": sample}).environment == {"SITE_TITLE": "A"}
+
+
+def test_a_secret_that_only_the_code_names_is_listed(tmp_path):
+    plan = make_plan(tmp_path, IMAGE | {"main.go": 'os.Getenv("SHARED_SECRET"); os.Getenv("COLOUR")'})
+    assert plan.to_do[0].endswith("secret set: SHARED_SECRET.")
+
+
+def test_spring_gets_the_profile_and_the_url_of_its_database(tmp_path):
+    files = {
+        "pom.xml": "org.springframework.boot mariadb-java-client",
+        "src/main/resources/application.properties": "spring.profiles.active=h2,jpa\n",
+        "src/main/resources/application-mysql.properties": "url=${MYSQL_URL:jdbc:mysql://localhost/a}",
+    }
+    environment = make_plan(tmp_path, files).environment
+    assert environment["SPRING_PROFILES_ACTIVE"] == "jpa,mysql"
+    assert environment["MYSQL_URL"].startswith("jdbc:mariadb://")
+
+
+def test_settings_that_spring_requires_are_listed(tmp_path):
+    code = "".join(f'@Validated\n@ConfigurationProperties(prefix = "shop.{name}")' for name in ("mail", "tax"))
+    files = {"pom.xml": "", "A.java": code, "src/main/resources/application.properties": "shop.tax.rate=1"}
+    assert [sentence.split()[-1] for sentence in make_plan(tmp_path, files).to_do] == ["SHOP_MAIL_*."]
+
+
+def test_a_php_site_gets_its_own_package_manager(tmp_path):
+    files = {"index.php": "", "composer.json": "{}", "package.json": "{}", "yarn.lock": ""}
+    composer, yarn = make_plan(tmp_path, files | {".yarnrc": "--modules-folder public/lib"}).app["build"]
+    assert (composer.startswith("composer install"), "yarn install" in yarn) == (True, True)
+
+
+def test_a_template_of_a_manifest_is_no_error(tmp_path):
+    assert make_plan(tmp_path, IMAGE | {"skeleton/package.json": "{{ name }}"}).app["port"] == 3000
+
+
+def test_the_code_that_is_read_has_a_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(folder, "_MAX_CODE_CHARS", 100)
+    with pytest.raises(KnownError, match="too much code"):
+        make_plan(tmp_path, IMAGE | {"a.js": "a" * 60, "b.js": "b" * 60})
