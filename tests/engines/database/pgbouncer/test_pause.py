@@ -95,6 +95,14 @@ def test_the_pause_ends_though_the_caller_hangs_and_no_leader_comes(pooler, monk
         pooler.await_resume()
 
 
+def test_one_connection_that_hangs_does_not_prolong_the_pause(pooler, monkeypatch):
+    programs = iter([("sleep", "60"), ("echo", "f")])
+    monkeypatch.setattr(pause, "query_as_application", lambda *args: commands.run(next(programs), args[-1]))
+    with paused(pooler):
+        assert pooler.commands == ["PAUSE"]
+    pooler.await_resume()
+
+
 def test_a_dead_pooler_is_named_and_the_others_pause(pooler, capsys):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -19,7 +19,7 @@ from pathlib import Path
 from subprocess import Popen
 
 from holdfast.host import commands, locks, peers, records
-from holdfast.host.waiting import holds_within
+from holdfast.host.waiting import polls
 
 from .console import PoolerSettings, ask_console, console_argv, query_as_application
 
@@ -29,6 +29,9 @@ DRAIN_S = 1.0
 HOLD_S = 5.0
 # How long queries then wait for a new leader. That is enough for a switch to the other site.
 LEADER_WAIT_S = 20.0
+# The limit for the first query that looks for that leader.
+FIRST_ATTEMPT_S = 2.0
+IS_REPLICA_SQL = "SELECT pg_catalog.pg_is_in_recovery();"
 # How long the caller may take to reach the other poolers, before it asks for the pause.
 REQUEST_TIMEOUT_S = 20.0
 # The limit for each of the other steps: the handshake, the lock, and commands of the console.
@@ -81,14 +84,16 @@ def wait_for_leader(settings: PoolerSettings) -> None:
 
     PgBouncer must not find out by itself: after one failed login, it fails all queries.
     """
-    deadline_s = time.monotonic() + LEADER_WAIT_S
-
-    def has_leader() -> bool:
-        query, timeout_s = "SELECT pg_catalog.pg_is_in_recovery();", max(deadline_s - time.monotonic(), 0.1)
-        return query_as_application(settings, settings.router_port, query, timeout_s).stdout.strip() == "f"
-
-    if not holds_within(has_leader, LEADER_WAIT_S, 0.05):
-        print(f"the database has no leader after {LEADER_WAIT_S:g} s")
+    errors: dict[str, None] = {}
+    for elapsed_s in polls(LEADER_WAIT_S, 0.05):
+        # One connection that hangs must not use up the wait. Later attempts get longer, for a busy host.
+        timeout_s = min(FIRST_ATTEMPT_S + elapsed_s, max(LEADER_WAIT_S - elapsed_s, 0.1))
+        result = query_as_application(settings, settings.router_port, IS_REPLICA_SQL, timeout_s)
+        if result.stdout.strip() == "f":
+            return
+        if not result.ok:
+            errors[result.failure] = None
+    print(f"the database has no leader after {LEADER_WAIT_S:g} s", *errors, sep="; ")
 
 
 def release(settings: PoolerSettings) -> None:
