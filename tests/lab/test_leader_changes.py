@@ -49,7 +49,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         status = 200
         if self.path.startswith(("/broken", "/crash")):
-            print("received", self.path, flush=True)
+            # In one piece: the threads would mix their lines.
+            os.write(1, f"received {self.path}\\n".encode())
             status = 500
         elif self.path != "/healthz":
             try:
@@ -142,6 +143,8 @@ def test_repeats_are_bounded(site):
 
 
 def test_a_power_cut_fails_no_get(site):
+    # The former test has used up the application's repeats.
+    time.sleep(AFTERMATH_S)
     site.ready()
     leader = site.leader("postgres")
     results = visit_during(lambda: site.power("off", leader), after_s=15)
