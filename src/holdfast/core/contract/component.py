@@ -244,6 +244,8 @@ class Diagnostics:
     - ``inspections(context)``: the measurements that show whether this member is delaying requests.
     - ``traffic(context, sample_bytes)``: the call that counts the requests in an edge's log; see
       `core/contract/hooks/traffic.py`.
+    - ``requests(context, application, position)``: the call that lists the newest requests in an edge's log. It
+      answers ``now_s``, the fields of each `Request`, and the ``position`` at which the next call goes on.
     - ``log_files(context)``: glob patterns of the member's logs that are not in the journal.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
     - ``migration_stall(context, database)``: a probe that estimates how long a migration of that database would stop
@@ -255,6 +257,7 @@ class Diagnostics:
     symptoms: tuple[Symptom, ...] = ()
     inspections: Callable[[Context], tuple[Inspection, ...]] = lambda context: ()
     traffic: Callable[[Context, int], Call] | None = None
+    requests: Callable[[Context, str, tuple[int, ...]], Call] | None = None
     log_files: Callable[[Context], tuple[str, ...]] = lambda context: ()
     activity: Callable[[Context, float], ActivityProbe] | None = None
     migration_stall: Callable[[Context, str], Probe] | None = None

@@ -7,10 +7,12 @@ buckets.
 The web console imports this module on servers, so it uses only the standard library.
 """
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import lru_cache
 from typing import Any
 
 # The boundaries of the buckets, in seconds before now: steps of 2 s at first, then of 12 %, up to six hours.
@@ -25,6 +27,9 @@ SLUGGISH_S, SLOW_S, VERY_SLOW_S = 0.2, 0.6, 2.0
 FAILING_SHARE, FAILING_COUNT = 0.05, 5
 # `Trouble.describe` mentions the time since the last affected request if it is at least this long.
 _NOTABLE_PAUSE_S = 12
+# A path segment with a digit, @ or % usually identifies a record or a person. API versions such as /v1/ do not.
+_VARIABLE_SEGMENT = re.compile(r"(?<=/)(?!v\d/)[^/]*[\d@%][^/]*")
+_ASSET = re.compile(r"\.(css|m?js|map|wasm|woff2?|[ot]tf|eot|png|jpe?g|gif|svg|ico|webp|avif)(\?|$)", re.IGNORECASE)
 
 
 class Outcome(StrEnum):
@@ -56,6 +61,43 @@ def classify_request(status: int, duration_s: float) -> tuple[Outcome, ...]:
         return (Outcome.REDIRECTED,)
     limits = ((Outcome.VERY_SLOW, VERY_SLOW_S), (Outcome.SLOW, SLOW_S), (Outcome.SLUGGISH, SLUGGISH_S))
     return tuple(outcome for outcome, limit_s in limits if duration_s >= limit_s)
+
+
+@lru_cache(maxsize=4096)
+def generalize_path(path: str) -> str:
+    """Return a path with "*" for each segment that identifies a record, in a form that is safe to print."""
+    return _VARIABLE_SEGMENT.sub("*", path).encode("unicode_escape").decode()[:48]
+
+
+def is_asset(path: str) -> bool:
+    """Return whether a path names a script, a style, a font or a picture."""
+    return bool(_ASSET.search(path))
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """One request in an edge's log. Its texts come from the client.
+
+    - ``at_s``: the Unix time at which it began.
+    - ``path``: has no query, and is cut off before a token.
+    - ``client``: the address and the name of the client's program.
+    - ``server``: the host whose application answered; "" if a cache answered, or nobody.
+    - ``is_anonymous``: whether it was a GET without query, body, cookie or password.
+    - ``is_loop``: whether it was redirected to its own URL.
+    - ``is_second_try``: whether a server with another release had answered 404 first.
+    """
+
+    at_s: float
+    method: str
+    domain: str
+    path: str
+    status: int
+    duration_s: float
+    client: tuple[str, str]
+    server: str
+    is_anonymous: bool = False
+    is_loop: bool = False
+    is_second_try: bool = False
 
 
 @dataclass(slots=True)

@@ -3,7 +3,7 @@
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Rules
 from holdfast.engines.edge.nginx.build import build, declare, drain, drain_host
 from holdfast.engines.edge.nginx.faults import faults
-from holdfast.engines.edge.nginx.inspection import inspections, traffic
+from holdfast.engines.edge.nginx.inspection import inspections, requests, traffic
 from holdfast.engines.edge.nginx.own_certificate import check_user_files, user_files
 from holdfast.engines.edge.nginx.probes import probes
 from holdfast.engines.edge.nginx.spec import NginxOptions, check, outage, weaknesses
@@ -30,5 +30,5 @@ component = Component(
         check_files=check_user_files,
     ),
     drills=Drills(faults=faults),
-    diagnostics=Diagnostics(symptoms=SYMPTOMS, inspections=inspections, traffic=traffic),
+    diagnostics=Diagnostics(symptoms=SYMPTOMS, inspections=inspections, traffic=traffic, requests=requests),
 )

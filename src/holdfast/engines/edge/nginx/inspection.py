@@ -21,6 +21,13 @@ def traffic(context: Context, sample_bytes: int) -> Call:
     return Call(f"{__package__}.service.traffic:collect", options)
 
 
+def requests(context: Context, application: str, position: tuple[int, ...]) -> Call:
+    """Return the collector that lists an application's requests in the access log."""
+    hosts = {host.address: host.name for host in context.spec.hosts}
+    options = {"path": ACCESS_LOG.path, "hosts_by_address": hosts, "application": application, "position": position}
+    return Call(f"{__package__}.service.requests:collect", options)
+
+
 def inspections(context: Context) -> tuple[Inspection, ...]:
     """Return the inspection of the public ports."""
     collect = Call(f"{__package__}.service.inspection:collect", {"ports": (HTTPS_PORT, HTTP_PORT)})

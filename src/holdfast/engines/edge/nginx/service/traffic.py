@@ -14,13 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from holdfast.core.contract.hooks.traffic import AGES_S, classify_request
+from holdfast.core.contract.hooks.traffic import AGES_S, classify_request, generalize_path
 from holdfast.host import files
 
 _TIME = re.compile(rb'"at":"([\d.]+)"')
-# A path segment with a digit, @ or % usually identifies a record or a person, so it is replaced with "*".
-# API versions such as /v1/ are kept.
-_VARIABLE_SEGMENT = re.compile(r"(?<=/)(?!v\d/)[^/]*[\d@%][^/]*")
 _SWITCHING_PROTOCOLS = 101
 # The current state of the site is judged from the buckets up to this age, so they get larger samples.
 _RECENT_S, _RECENT_SAMPLE_FACTOR = 60, 4
@@ -96,7 +93,7 @@ def _list_keys(request: Mapping[str, str], hosts_by_address: Mapping[str, str]) 
     duration = f"ms {rounded_ms:.0f}"
     yield from ("requests", duration, f"client {request['client']}")
     for outcome in classify_request(status, duration_s):
-        path = _VARIABLE_SEGMENT.sub("*", request["uri"]).encode("unicode_escape").decode()[:48]
+        path = generalize_path(request["uri"])
         yield from (outcome.name, f"{outcome.name}.{duration}", f"{outcome.name}.status {status}")
         yield f"{outcome.name}.client {request['client']}"
         yield f"{outcome.name}.path {request['method']} {path}"
