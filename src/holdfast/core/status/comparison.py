@@ -1,0 +1,307 @@
+"""Compare two sets of requests by route, to find out whether a *candidate*, such as a new release, serves worse.
+
+A *route* is a method and a generalized path: "GET /order/*". The *control* is what other servers answered during the
+same time. The balancer deals requests out at random, so a scanner or a sick database hits both sides alike. Without a
+control only the *earlier* requests remain, and then the rules about clients must keep a stranger from deciding.
+
+All functions are pure, and use only the standard library.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from math import exp, lgamma
+from statistics import median
+
+from holdfast.common.grouping import group_by_key
+from holdfast.core.contract.hooks.traffic import Outcome, Request, classify_request, generalize_path, is_asset
+
+Requests = Sequence[Request]
+
+# The chance of a false finding in one comparison, for all routes together. It is low, as comparisons are repeated.
+SIGNIFICANCE = 0.001
+# Weaker evidence is a reason to wait for more requests.
+SUSPICION = 0.1
+# Fewer requests, or a shorter burst, may be a hiccup: a first connection, or a restart of something else.
+MIN_COUNT, MIN_SPAN_S = 3, 3.0
+# A large slowdown takes this many times as long, and this much longer.
+SLOWDOWN_FACTOR, SLOWDOWN_S = 4, 0.1
+# Only the last requests show whether a slowdown has outlasted cold caches.
+_SLOWDOWN_WINDOW_S = 15.0
+# The status of a page that has vanished. With 410 an application says that it was removed on purpose.
+NOT_FOUND = 404
+# What a form gets if its method, its fields or its protection against forgery have broken.
+_REFUSAL_STATUSES = (400, 403, 405, 415, 419, 422)
+
+
+class Harm(StrEnum):
+    """The ways in which a route can be worse. Each value completes a phrase like "GET /cart …"."""
+
+    FAILS = "fails"
+    LOOPS = "redirects in a loop"
+    REFUSES = "is refused"
+    VANISHED = "has vanished"
+    SLOW = "is much slower"
+
+
+@dataclass(frozen=True, slots=True)
+class Regression:
+    """A route that is worse. One that is not certain is only a reason to wait for more requests."""
+
+    route: str
+    harm: Harm
+    evidence: str
+    is_certain: bool = True
+
+    def describe(self) -> str:
+        """Return a phrase such as "GET /cart fails: 5 of 5 requests, against 0 of 12"."""
+        return f"{self.route} {self.harm}: {self.evidence}"
+
+
+@dataclass(frozen=True, slots=True)
+class _Share:
+    """The number of affected requests, and of all requests."""
+
+    count: int
+    total: int
+
+    @classmethod
+    def of(cls, requests: Requests, is_affected: Callable[[Request], bool]) -> "_Share":
+        return cls(sum(map(is_affected, requests)), len(requests))
+
+    @property
+    def value(self) -> float:
+        return self.count / self.total if self.total else 0.0
+
+    def chance_against(self, other: "_Share") -> float:
+        return fisher_test(self.count, self.total, other.count, other.total)
+
+
+def fisher_test(count: int, total: int, other_count: int, other_total: int) -> float:
+    """Return the chance that ``count`` or more of all affected requests fall on the first side, if both are alike.
+
+    This is the one-sided exact test of Fisher (1935), which holds for samples of any size.
+    """
+    affected, unaffected = count + other_count, total + other_total - count - other_count
+    log_all_ways = _log_binomial(total + other_total, total)
+    return sum(
+        exp(_log_binomial(affected, k) + _log_binomial(unaffected, total - k) - log_all_ways)
+        for k in range(count, min(affected, total) + 1)
+    )
+
+
+def _log_binomial(n: int, k: int) -> float:
+    # `math.comb` would take seconds for the requests of a busy site.
+    return lgamma(n + 1) - lgamma(k + 1) - lgamma(n - k + 1)
+
+
+def route_of(request: Request) -> str:
+    """Return a request's route, in a form that is safe to print."""
+    return f"{generalize_path(request.method)} {generalize_path(request.path)}"
+
+
+def has_failed(request: Request) -> bool:
+    """Return whether a request got a server error."""
+    return Outcome.FAILED in classify_request(request.status, request.duration_s)
+
+
+def slowdown_limit_s(usual_s: float) -> float:
+    """Return the duration above which a page that usually takes ``usual_s`` has slowed down much."""
+    return max(SLOWDOWN_FACTOR * usual_s, usual_s + SLOWDOWN_S)
+
+
+def is_mass_loss(lost_count: int, total: int) -> bool:
+    """Return whether so many of a site's routes are gone that nobody can have removed them on purpose."""
+    return lost_count >= MIN_COUNT and lost_count > total / 2
+
+
+def _is_served(request: Request) -> bool:
+    return request.status < 400 and not request.is_loop
+
+
+_HARM_TESTS: dict[Harm, Callable[[Request], bool]] = {
+    Harm.FAILS: has_failed,
+    Harm.LOOPS: lambda request: request.is_loop,
+    Harm.REFUSES: lambda request: request.method != "GET" and request.status in _REFUSAL_STATUSES,
+}
+
+
+def find_regressions(
+    candidate: Requests, control: Requests | None, earlier: Requests, is_final: bool = False
+) -> list[Regression]:
+    """Return the routes on which the candidate is worse than the control, or without one than the earlier requests.
+
+    ``is_final`` means that no more requests will be awaited. Only then is a slowdown certain, and only then may the
+    earlier requests stand in for a control that has too few.
+    """
+    scanners = _find_scanners([*candidate, *(control or ()), *earlier])
+    candidates, controls, earliers = (
+        _group_by_route([request for request in side if request.client not in scanners])
+        for side in (candidate, control or (), earlier)
+    )
+    found = list(_find_mass_loss(candidates, earliers if control is None else controls))
+    # Bonferroni's correction. Only routes on which something went wrong can give a finding, so only they count.
+    test_count = sum(any(map(test, group)) for group in candidates.values() for test in _HARM_TESTS.values())
+    for route, group in candidates.items():
+        sides = _Sides(route, group, None if control is None else controls.get(route, ()), earliers.get(route, ()))
+        sides = sides.without_busiest_stranger()
+        results = [sides.compare(harm, SIGNIFICANCE / max(test_count, 1), is_final) for harm in _HARM_TESTS]
+        found += filter(None, (*results, sides.compare_durations(is_final)))
+    # The sum of all routes adds nothing if one of them shows the same.
+    shown = {each.harm for each in found if each.is_certain and not _is_sum(each.route)}
+    return [each for each in found if not (_is_sum(each.route) and each.harm in shown)]
+
+
+def find_new_failures(requests: Requests, earlier: Requests) -> list[Regression]:
+    """Return the routes that certainly fail more often than they did earlier."""
+    return [each for each in find_regressions(requests, None, earlier) if each.harm is Harm.FAILS and each.is_certain]
+
+
+def find_outdated_routes(old: Requests, new: Requests, earlier: Requests) -> list[Regression]:
+    """Return the routes that worked earlier, fail on the ``old`` servers now, and work on the ``new`` ones."""
+    new_since_s = min((request.at_s for request in new), default=0.0)
+    olds, news = _group_by_route([request for request in old if request.at_s >= new_since_s]), _group_by_route(new)
+
+    def works_only_on_new(route: str) -> bool:
+        old_share, new_share = (_Share.of(side.get(route, ()), has_failed) for side in (olds, news))
+        # The failure is established already. What remains to be excluded is an outage that has hit both sides.
+        return any(map(_is_served, news.get(route, ()))) and old_share.chance_against(new_share) <= 0.02
+
+    return [each for each in find_new_failures(old, earlier) if works_only_on_new(each.route)]
+
+
+def _group_by_route(requests: Requests) -> dict[str, list[Request]]:
+    """Group requests by route. Each is also in the sum of its method, where errors on many rare paths add up."""
+    routes = ((route_of(request), request) for request in requests)
+    return group_by_key(
+        (key, request) for route, request in routes for key in (route, f"{route.split(' ')[0]} (many paths)")
+    )
+
+
+def _is_sum(route: str) -> bool:
+    return route.endswith(" (many paths)")
+
+
+def _find_scanners(requests: Requests) -> set[tuple[str, str]]:
+    """Return the clients that keep asking for pages that no server has."""
+    existing_paths = {request.path for request in requests if _is_served(request)}
+    misses = [
+        request
+        for request in requests
+        if request.status == NOT_FOUND and request.path not in existing_paths and not is_asset(request.path)
+    ]
+    totals = Counter(request.client for request in requests)
+    return {
+        client
+        for client, paths in group_by_key((request.client, request.path) for request in misses).items()
+        if len(set(paths)) >= MIN_COUNT and len(paths) >= totals[client] / 4
+    }
+
+
+def _find_mass_loss(
+    candidates: dict[str, list[Request]], references: dict[str, list[Request]]
+) -> Iterator[Regression]:
+    """Yield the vanished routes, if they are most of the site. A single one may have been removed on purpose."""
+    routes = [
+        route
+        for route, group in candidates.items()
+        if not _is_sum(route) and not is_asset(group[0].path)
+        if route in references and all(map(_is_served, references[route]))
+    ]
+    lost_routes = [route for route in routes if all(each.status == NOT_FOUND for each in candidates[route])]
+    for route in lost_routes if is_mass_loss(len(lost_routes), len(routes)) else ():
+        is_certain = sum(len(candidates[each]) for each in lost_routes) >= 4 * MIN_COUNT
+        yield Regression(route, Harm.VANISHED, f"as have {len(lost_routes)} of {len(routes)} paths", is_certain)
+
+
+@dataclass(frozen=True, slots=True)
+class _Sides:
+    """The requests of one route."""
+
+    route: str
+    candidate: Requests
+    control: Requests | None
+    earlier: Requests
+
+    @property
+    def reference(self) -> Requests:
+        return self.earlier if self.control is None else self.control
+
+    @property
+    def all_others(self) -> Requests:
+        return [*(self.control or ()), *self.earlier]
+
+    @property
+    def regulars(self) -> set[tuple[str, str]]:
+        """The clients that the other servers have served well. All others are strangers."""
+        return {request.client for request in self.all_others if _is_served(request)}
+
+    def without_busiest_stranger(self) -> "_Sides":
+        """Leave out one address, so that no single stranger can tip the scales."""
+        regulars = self.regulars
+        counts = Counter(request.client[0] for request in self.candidate if request.client not in regulars)
+        busiest = max(counts, key=counts.__getitem__, default=None)
+        remaining = [each for each in self.candidate if each.client in regulars or each.client[0] != busiest]
+        return replace(self, candidate=remaining)
+
+    def compare(self, harm: Harm, significance: float, is_final: bool) -> Regression | None:
+        is_affected = _HARM_TESTS[harm]
+        affected = [request for request in self.candidate if is_affected(request)]
+        if not affected:
+            return None
+        own, usual, pooled = (
+            _Share.of(side, is_affected) for side in (self.candidate, self.reference, self.all_others)
+        )
+        # The share must have quadrupled, or have risen more than halfway to 100 %. Some refusals are a form's job.
+        least_share = max(min(4 * usual.value, (1 + usual.value) / 2), 0.9 if harm is Harm.REFUSES else 0)
+        if own.value <= least_share or min(own.chance_against(usual), own.chance_against(pooled)) > SUSPICION:
+            return None
+        if is_final and usual.total and not usual.count:
+            usual = min(usual, pooled, key=own.chance_against)
+        is_certain = own.chance_against(usual) <= significance and self._is_credible(affected)
+        statuses = ", ".join(map(str, sorted({request.status for request in affected})))
+        evidence = f"{own.count} of {own.total} requests got {statuses}, against {usual.count} of {usual.total}"
+        if _is_sum(self.route):
+            evidence += f", such as {', '.join(sorted({generalize_path(each.path) for each in affected})[:3])}"
+        return Regression(self.route, harm, evidence, is_certain)
+
+    def compare_durations(self, is_final: bool) -> Regression | None:
+        servers = {request.server for request in self.candidate}
+        # The candidate's server may always have been the slowest.
+        same_servers = [request for request in self.earlier if request.server in servers]
+        samples = (
+            [each.duration_s for each in side if each.status == 200] for side in (self.reference, same_servers)
+        )
+        medians_s = [median(sample) for sample in samples if len(sample) >= MIN_COUNT]
+        # The first request for a path may have to fill a cache.
+        by_path = group_by_key((request.path, request) for request in self.candidate if request.status == 200)
+        begin_s = max((request.at_s for request in self.candidate), default=0.0) - _SLOWDOWN_WINDOW_S
+        repeats = [request for requests in by_path.values() for request in requests[1:] if request.at_s >= begin_s]
+        if not medians_s or not repeats or _is_sum(self.route):
+            return None
+        # Whatever has slowed the other servers down lately is not the candidate's fault.
+        if recent_s := [each.duration_s for each in self.control or () if each.at_s >= begin_s]:
+            medians_s.append(median(recent_s))
+        limit_s = slowdown_limit_s(max(medians_s))
+        slow = [request for request in repeats if request.duration_s > limit_s]
+        if len(slow) < 0.8 * len(repeats):
+            return None
+        usual = _Share.of(self.all_others, lambda request: request.duration_s > limit_s)
+        is_significant = _Share(len(slow), len(repeats)).chance_against(usual) <= SIGNIFICANCE
+        evidence = f"{median(each.duration_s for each in slow) * 1000:.0f} ms, against {max(medians_s) * 1000:.0f} ms"
+        return Regression(self.route, Harm.SLOW, evidence, is_final and is_significant and self._is_credible(slow))
+
+    def _is_credible(self, affected: Requests) -> bool:
+        """Return whether the harm lasts, and hits ordinary visitors."""
+        times_s = [request.at_s for request in affected]
+        if len(affected) < MIN_COUNT or max(times_s) - min(times_s) < MIN_SPAN_S:
+            return False
+        regulars, victims = self.regulars, {request.client for request in affected}
+        spared = [each.client for each in self.candidate if each.client not in victims and _is_served(each)]
+        # Count addresses, because a client can make up any number of names for its program.
+        regular_count = len({address for address, _ in victims & regulars})
+        is_crowd = len({address for address, _ in victims}) >= MIN_COUNT
+        if regular_count:
+            return regular_count > 1 or is_crowd or len(spared) < MIN_COUNT
+        return is_crowd and sum(client in regulars for client in spared) < MIN_COUNT
