@@ -159,7 +159,8 @@ class Cluster:
                             run.write("plan.json", step.as_json())
                             is_fresh = time.monotonic() - operation.planned_s < FRESH_PLAN_S
                             plan = step if is_fresh else await self._recheck_plan(ctx, step)
-                            await self._converge(ctx, plan, operation.command, before_changes)
+                            trial_ctx = replace(ctx, trial=operation.trial)
+                            await self._converge(trial_ctx, plan, operation.command, before_changes)
                         case Restart():
                             await converge.restart(ctx, step.component)
                         case Task():

@@ -15,6 +15,25 @@ from holdfast.core.service.protocol import Helper, RequestT
 from holdfast.ssh.connection import WireError
 
 
+class Trial:
+    """The moments of an apply at which a command may test its changes, and stop them with RunError.
+
+    This class tests nothing. The last three methods are called only for members that are changed one by one.
+    """
+
+    async def begin(self, ctx: "RunContext") -> None:
+        """No migration has run yet, and no member has been interrupted."""
+
+    async def before_change(self, ctx: "RunContext", member: Member) -> None:
+        """A member still serves as it did, and is changed next."""
+
+    async def before_use(self, ctx: "RunContext", member: Member) -> None:
+        """A member is changed and healthy, but still drained."""
+
+    async def in_use(self, ctx: "RunContext", member: Member) -> None:
+        """A changed member serves again, and the next one waits."""
+
+
 @dataclass(frozen=True, slots=True)
 class RunContext:
     """The context of one run on a cluster.
@@ -36,6 +55,7 @@ class RunContext:
     gate_timeout_s: float
     secret_names: Mapping[str, str] = field(default_factory=dict)
     successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    trial: Trial = field(default_factory=Trial)
 
     def report(self, text: str) -> None:
         """Show a message to the operator."""

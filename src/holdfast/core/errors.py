@@ -11,6 +11,10 @@ class GateError(RunError):
     """A member did not become healthy in time."""
 
 
+class RejectedError(RunError):
+    """A changed member is healthy, but serves worse than before. It must stay drained."""
+
+
 class UnreachableError(RunError):
     """Hosts are unreachable, so nothing was started; the message names them and the reasons."""
 

@@ -1,12 +1,12 @@
 """Plan operations. An operation is a list of steps that change a running cluster, such as a switchover or restore."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from math import inf
 from typing import Protocol
 
-from holdfast.core.context import RunContext
+from holdfast.core.context import RunContext, Trial
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.task import Task
 from holdfast.core.design.design import Design
@@ -78,13 +78,14 @@ class Operation:
     ``planned_s`` is the monotonic time at which the `Plan` among the steps was made. A plan is compared with the
     servers again before it is carried out, unless it is very recent.
 
-    ``releases`` are recorded in the log of releases.
+    ``releases`` are recorded in the log of releases. ``trial`` tests the plan's changes while they are made.
     """
 
     command: str
     steps: tuple[OperationStep, ...]
     planned_s: float = -inf
     releases: tuple[ReleaseRecord, ...] = ()
+    trial: Trial = field(default_factory=Trial)
 
 
 def backup_tasks(

@@ -14,7 +14,7 @@ import stat
 import tarfile
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from hashlib import file_digest
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
@@ -43,6 +43,7 @@ _SPLIT_THRESHOLD_BYTES = 32 * 2**20
 # Twice as fast as the default level, for archives a few per cent larger.
 _GZIP_LEVEL = 4
 _SUFFIX = ".tar.gz"
+_ROLLOUT_KEY = "rollout"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,14 @@ class SplitTree:
     names: Mapping[str, str]
     pieces: Mapping[str, TreeFile]
     other_files: tuple[TreeFile, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Rollout:
+    """A release that has begun, at the Unix time ``since_s``, and is neither finished nor undone."""
+
+    release: str
+    since_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +163,11 @@ class Releases:
         is_provisional = record.get(TRIED_KEY)
         return () if is_provisional else _history_of(record)
 
+    def unfinished_rollout(self, layer: str) -> Rollout | None:
+        """Return the rollout that `set_history` has recorded, until `mark_live` is called."""
+        fields = _read_record(release_file(self.folder, layer)).get(_ROLLOUT_KEY)
+        return Rollout(**fields) if fields else None
+
     def pieces(self, layer: str) -> frozenset[str]:
         """Return the pieces in the store that belong to the releases of a layer."""
         stored = self.stored_digests()
@@ -172,7 +186,9 @@ class Releases:
         if release_by_layer:
             self.prune()
 
-    def set_history(self, layer: str, history: tuple[str, ...], is_undo: bool = False) -> None:
+    def set_history(
+        self, layer: str, history: tuple[str, ...], is_undo: bool = False, rollout: Rollout | None = None
+    ) -> None:
         """Replace a layer's release history. The last entry of ``history`` becomes the live release.
 
         No archive is removed from the store. A layer's very first release is provisional: it does not count as live
@@ -182,6 +198,8 @@ class Releases:
         record: dict[str, Any] = {"digest": history[-1], "line": list(history)}
         if not self.history(layer):
             record[TRIED_KEY] = True
+        if rollout := self.unfinished_rollout(layer) if is_undo else rollout:
+            record[_ROLLOUT_KEY] = asdict(rollout)
         # An archive's time becomes that of its files on all servers. It must advance in a rollback too.
         former_digests = split_release_name(_read_record(file).get("digest", ""))
         new_digests = {*split_release_name(history[-1])} - {*former_digests}
@@ -213,12 +231,13 @@ class Releases:
             remove(path)
 
     def mark_live(self) -> None:
-        """Mark provisional releases as live. Call this once every host runs the selected releases."""
+        """Mark provisional releases as live, and end rollouts. Call this once every host runs the selected ones."""
         for path in self._history_files():
             record = _read_record(path)
-            was_provisional = record.pop(TRIED_KEY, False)
-            if was_provisional:
-                self._write(path, record)
+            if record.keys() & {TRIED_KEY, _ROLLOUT_KEY}:
+                self._write(
+                    path, {key: value for key, value in record.items() if key not in (TRIED_KEY, _ROLLOUT_KEY)}
+                )
 
     def _history_files(self) -> tuple[Path, ...]:
         return (self.folder / "release", *self.folder.glob("release-*"))

@@ -63,6 +63,7 @@ async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
     ctx = await ensure_key_pairs(ctx)
     await stop_foreign_services(ctx, plan)
     await _deliver_releases(ctx, plan)
+    await ctx.trial.begin(ctx)
     stages = stages_from_first_change(ctx.design, plan)
     removals = [change for change in plan.changes if change.action == "-"]
     readings = await observe_members(ctx, ctx.reachable_members(*chain(*stages)))
@@ -357,6 +358,7 @@ def _is_step_after_files(part: Part) -> bool:
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
     await wait_until_idle(ctx, member)
+    await ctx.trial.before_change(ctx, member)
     ctx.report(f"changing {member.name}")
     standby_count = await count_standbys(ctx, member.component)
     if await switch_over(ctx, member):
@@ -372,7 +374,9 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
             # A step that depends on the other site may still be needed afterwards. Do not wait for that step here:
             # the next round of `_apply_stage` runs it again.
             await wait_for(ctx, (member,), gate.recovering_members)
+        await ctx.trial.before_use(ctx, member)
     await wait_for_standbys(ctx, member.component, standby_count)
+    await ctx.trial.in_use(ctx, member)
 
 
 async def restart(ctx: RunContext, component: str) -> None:

@@ -12,7 +12,7 @@ from holdfast.core.contract.kinds import PooledSqlTerms, SharedFolderTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import State
 from holdfast.core.design.design import Design
-from holdfast.core.errors import RunError
+from holdfast.core.errors import RejectedError, RunError
 from holdfast.ssh.connection import WireError
 
 COMMAND_TIMEOUT_S = 30.0
@@ -64,6 +64,8 @@ async def undrained_after_failure(ctx: RunContext, member: Member) -> AsyncItera
     """If the block fails, undrain a member that is still healthy."""
     try:
         yield
+    except RejectedError:
+        raise
     except (RunError, WireError):
         if find_drains(ctx, member) and not unhealthy_members(await observe_members(ctx, (member,))):
             await undrain_members(ctx, (member,))

@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from holdfast.cli.terminal import confirm, on_interrupt, print_error, say, show
@@ -16,6 +18,7 @@ from holdfast.config.spec import Source, Spec
 from holdfast.core.apply.drain import undrain_members
 from holdfast.core.apply.steps import build_missing_artifacts, release_argument, require_all_hosts, store_release
 from holdfast.core.cluster import Cluster
+from holdfast.core.context import Trial
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.design.design import make_design
 from holdfast.core.errors import RunError
@@ -24,26 +27,71 @@ from holdfast.core.operation import Operation
 from holdfast.core.plan.output import plan_lines
 from holdfast.core.plan.plan import Plan
 from holdfast.features.release.listing import announce_outcome, find_kept_release, warn_of_newer_schema
+from holdfast.features.release.replayer import Replayer
+from holdfast.features.release.trial import ReleaseTrial
 from holdfast.features.run.steps import run_as_application
-from holdfast.state.release_log import ReleaseRecord, find_commit, read_release_log, record_of_source
-from holdfast.state.releases import RELEASES_KEPT, Releases
+from holdfast.state.release_log import (
+    LoggedRelease,
+    ReleaseRecord,
+    amend_release,
+    find_commit,
+    read_release_log,
+    record_of_source,
+)
+from holdfast.state.releases import RELEASES_KEPT, Releases, Rollout
 
 # The digests of an application's releases, oldest first. The last one is the live release.
 ReleaseHistory = tuple[str, ...]
 
 
-def release_source(file: Path, name: str, yes: bool, timeout_s: float, rebuild: bool = False) -> None:
+def release_source(
+    file: Path, name: str, yes: bool, timeout_s: float, rebuild: bool = False, skip_judgement: bool = False
+) -> None:
     """Release the current contents of an application's source directory, after confirmation."""
     spec = load(file)
     source = select_source(file, spec, name)
     new_source = replace(source, digest=_name_release(file, spec, source, rebuild))
-    old_history, app_argument = Releases.beside(file).history(source.name), release_argument(spec, source.name)
+    old_history, app_argument = _find_trusted_history(file, source.name), release_argument(spec, source.name)
     other_releases = (digest for digest in old_history if digest != new_source.digest)
     history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
     cluster = _cluster_with_release(file, spec, source.name, history, timeout_s)
     hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
     record = record_of_source(file, new_source)
-    _roll_out(cluster, record, old_history, history, lambda: store_release(file, spec, new_source), hint, yes)
+    is_new_code = bool(old_history) and old_history[-1] != new_source.digest
+    make_trial = partial(_make_trial, cluster, record, skip_judgement) if is_new_code else None
+    store = partial(store_release, file, spec, new_source)
+    _roll_out(cluster, record, old_history, history, store, hint, yes, make_trial)
+
+
+def _find_trusted_history(file: Path, layer: str) -> ReleaseHistory:
+    """Return an application's history without a release that was interrupted, and so may yet turn out to be bad."""
+    releases = Releases.beside(file)
+    history, rollout = releases.history(layer), releases.unfinished_rollout(layer)
+    return history[:-1] if rollout and history[-1:] == (rollout.release,) else history
+
+
+def _make_trial(cluster: Cluster, record: ReleaseRecord, skip_judgement: bool, plan: Plan) -> ReleaseTrial:
+    """Return the trial of a release. It goes on with the findings of an interrupted command."""
+    file, layer = cluster.file, record.application
+    component, rollout = cluster.design.member_name_for(layer), Releases.beside(file).unfinished_rollout(layer)
+    failures = (
+        entry.record.old_code_failure for entry in read_release_log(file, layer) if _is_part_of(entry, rollout)
+    )
+    is_resumed = bool(rollout and rollout.release == record.name)
+    return ReleaseTrial(
+        component,
+        plan,
+        None if skip_judgement else Replayer.of(cluster.design, component),
+        Rollout(record.name, rollout.since_s if rollout else time.time()),
+        lambda text: amend_release(file, layer, old_code_failure=text),
+        is_resumed,
+        standby_hosts=frozenset() if skip_judgement else without_standby(cluster).excluded_hosts,
+        old_code_failure=next(filter(None, failures), ""),
+    )
+
+
+def _is_part_of(entry: LoggedRelease, rollout: Rollout | None) -> bool:
+    return bool(rollout and datetime.fromisoformat(entry.run.begun).timestamp() >= rollout.since_s - 1)
 
 
 def _name_release(file: Path, spec: Spec, source: Source, rebuild: bool) -> str:
@@ -128,24 +176,28 @@ def _roll_out(
     prepare: Callable[[], None],
     resume_hint: str,
     yes: bool,
+    make_trial: Callable[[Plan], ReleaseTrial] | None = None,
 ) -> None:
     """Show the plan, confirm, and roll out the last release of ``history``. Restore ``old_history`` on failure.
 
     ``prepare`` runs just before the new history is saved. ``resume_hint`` is printed after an interruption.
+    A rollback and a first release have no trial.
     """
     layer, releases = record.application, Releases.beside(cluster.file)
     plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
     require_all_hosts(plan, "nothing was released")
     _refuse_unrelated_changes(cluster, layer, plan)
     is_selected = False
+    trial: ReleaseTrial | None = None
 
     def select_release() -> None:
         nonlocal is_selected
         prepare()
-        releases.set_history(layer, history)
+        releases.set_history(layer, history, rollout=trial.rollout if trial else None)
         is_selected = True
 
-    if plan.is_empty:
+    # An interrupted release must be judged even if it has reached all hosts.
+    if plan.is_empty and not (make_trial and releases.unfinished_rollout(layer)):
         select_release()
         releases.mark_live()
         if plan.unfinished:
@@ -155,25 +207,23 @@ def _roll_out(
         releases.end_rollback(layer)
         say("nothing to change: every host runs this release")
         return
-    if record.commit:
-        say(f"commit {record.commit}")
-    show(plan_lines(plan, diffs=False))
-    has_migration = any(change.is_migration for change in plan.changes)
-    if has_migration and (stall_warning := asyncio.run(_describe_migration_stall(cluster, layer))):
-        say(stall_warning)
-    spec = cluster.design.spec
-    subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
-    confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
+    if not plan.is_empty:
+        _show_and_confirm(cluster, record, plan, yes)
     build_missing_artifacts(cluster)
+    trial = make_trial(plan) if make_trial else None
+    operation = Operation("release", (plan,), planned_at_s, (record,), trial or Trial())
     with on_interrupt(f"{resume_hint}; if `before_release` is running, it will run to completion"):
         try:
-            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s, (record,)), select_release))
+            asyncio.run(cluster.carry_out(operation, select_release))
         except RunError as error:
             if not is_selected or history == old_history:
                 raise
             print_error(str(error))
+            if trial and trial.old_code_failure:
+                announce_outcome(cluster, layer)
+                raise RunError(f"not going back, as the old code fails since the migration: {resume_hint}") from None
             try:
-                _undo_failed_rollout(cluster, layer, old_history)
+                _undo_failed_rollout(cluster, layer, old_history, bool(trial and trial.is_resumed))
             finally:
                 announce_outcome(cluster, layer)
             raise RunError(f"release {old_history[-1][:12]} is live again on every host") from None
@@ -181,7 +231,21 @@ def _roll_out(
     releases.end_rollback(layer)
     releases.prune()
     announce_outcome(cluster, layer)
+    if trial and trial.own_failure:
+        raise RunError(f"{trial.own_failure}\nit is live all the same, as the old code fails since the migration")
     say(f"{'released' if record.action == 'release' else 'rolled back'}. Next: holdfast status")
+
+
+def _show_and_confirm(cluster: Cluster, record: ReleaseRecord, plan: Plan, yes: bool) -> None:
+    layer, spec = record.application, cluster.design.spec
+    if record.commit:
+        say(f"commit {record.commit}")
+    show(plan_lines(plan, diffs=False))
+    has_migration = any(change.is_migration for change in plan.changes)
+    if has_migration and (stall_warning := asyncio.run(_describe_migration_stall(cluster, layer))):
+        say(stall_warning)
+    subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
+    confirm(f"Put release {record.name[:12]} of {subject} live?", yes)
 
 
 def _purge_cache(cluster: Cluster, layer: str) -> None:
@@ -220,7 +284,7 @@ def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
         raise RunError(f"there are other changes to make first ({', '.join(other_members)}): run holdfast apply")
 
 
-def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
+def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory, was_interrupted: bool) -> None:
     """After a failed rollout, restore ``history`` and make its last release live again."""
     if not history:
         raise RunError("there is no earlier release to go back to")
@@ -235,6 +299,9 @@ def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) 
     except KnownError:
         asyncio.run(_undrain_application(previous_cluster, layer))
         raise
+    if was_interrupted:
+        # The interrupted command may have drained a host that it never changed.
+        asyncio.run(_undrain_application(previous_cluster, layer))
     Releases.beside(cluster.file).prune()
 
 

@@ -1,0 +1,160 @@
+"""Choose the pages to replay, and compare what two releases answer. `service/replay.py` sends the requests."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from posixpath import dirname
+
+from holdfast.common.grouping import group_by_key
+from holdfast.core.contract.hooks.traffic import Request, generalize_path, is_asset
+from holdfast.core.status.comparison import NOT_FOUND, Harm, Regression, is_mass_loss, slowdown_limit_s
+from holdfast.features.release.service.replay import NO_ANSWER, REQUEST_TIMEOUT_S, Answer
+
+# The answers of one release, by page.
+Answers = Mapping[str, Answer]
+
+MAX_PAGES, MAX_ASSETS = 30, 6
+# The log has "***" in place of a token, and "..." in place of a long path's end.
+_COMPLETE_PAGE = re.compile(r"[\w.-]+/(?!.*(\*\*\*|\.\.\.$|;))[!-~]*", re.ASCII)
+# A GET should change nothing, but paths with these words often do, or have a short token.
+_ACTION = re.compile(
+    r"(?<![a-z])(activate|cancel|confirm|cron|delete|invite|log-?out|purge|remove|sign-?out|unsubscribe|verify)(?![a-z])",
+    re.IGNORECASE,
+)
+_LOST_STATUSES = (400, 401, 403, NOT_FOUND)
+
+
+def choose_pages(requests: Sequence[Request], home: str) -> list[str]:
+    """Return the home page, and a varied sample of what anonymous visitors got, the most popular pages first."""
+    visits = group_by_key((_page_of(request), request) for request in requests if _is_replayable(request))
+    by_popularity = sorted(
+        visits, key=lambda page: (-len({request.client for request in visits[page]}), -len(visits[page]), page)
+    )
+    # Each kind of page gets a turn before any gets a second one. Pages in one folder are mostly of one kind.
+    turns: Counter[str] = Counter()
+    turn_of = {}
+    for page in by_popularity:
+        path = generalize_path(_path_of(page)).rstrip("/")
+        kind = dirname(path).rstrip("/") or path
+        turn_of[page] = turns[kind]
+        turns[kind] += 1
+    ordered = sorted(by_popularity, key=turn_of.__getitem__)
+    pages = [page for page in dict.fromkeys((home, *ordered)) if not is_asset(page)]
+    return pages[:MAX_PAGES] + [page for page in ordered if is_asset(page)][:MAX_ASSETS]
+
+
+def _is_replayable(request: Request) -> bool:
+    is_page = request.status in (200, 301, 302, 304, 307, 308) and request.duration_s < REQUEST_TIMEOUT_S
+    is_harmless = request.is_anonymous and not _ACTION.search(request.path)
+    return (
+        is_page and is_harmless and request.path.startswith("/") and bool(_COMPLETE_PAGE.fullmatch(_page_of(request)))
+    )
+
+
+def answers_in_log(requests: Sequence[Request], pages: Sequence[str]) -> Answers:
+    """Return the last answers that visitors got. They stand in for a release that no server runs any more."""
+    logged = {
+        _page_of(each): Answer(each.status, each.duration_s) for each in requests if each.is_anonymous and each.server
+    }
+    return {page: logged[page] for page in pages if page in logged and logged[page].status == 200}
+
+
+def complete_from_log(answers: Answers, requests: Sequence[Request], pages: Sequence[str], host: str) -> Answers:
+    """Add the pages for which a slow site left no time, and replace durations that a busy moment has inflated."""
+    durations_s = group_by_key(
+        (_page_of(request), request.duration_s)
+        for request in requests
+        if request.is_anonymous and request.server == host and request.status == 200
+    )
+    return {
+        page: replace(answer, duration_s=min([answer.duration_s, *durations_s.get(page, ())]))
+        for page, answer in {**answers_in_log(requests, pages), **answers}.items()
+    }
+
+
+def find_worse_pages(new: Answers, old: Answers, home: str) -> dict[str, Regression]:
+    """Return the pages that seem worse in the ``new`` answers. One answer proves nothing; see `is_still_worse`."""
+    found = dict(_find_vanished(new, old, home))
+    for page in filter(new.__contains__, old):
+        if old[page].is_served and (harm := _find_harm(new[page], old[page])):
+            found[page] = _describe(page, harm, new[page], old[page])
+    # Errors come first, because they are confirmed sooner.
+    return dict(sorted(found.items(), key=lambda item: item[1].harm is Harm.SLOW))
+
+
+def _find_harm(new: Answer, old: Answer) -> Harm | None:
+    if new.has_failed:
+        return Harm.FAILS
+    if new.is_loop:
+        return Harm.LOOPS
+    return Harm.SLOW if new.is_served and new.duration_s > slowdown_limit_s(old.duration_s) else None
+
+
+def _find_vanished(new: Answers, old: Answers, home: str) -> Iterator[tuple[str, Regression]]:
+    """Yield the pages that cannot have been removed on purpose."""
+    referrers = {target: page for page, answer in new.items() for target in (*answer.links, *answer.assets)}
+    served_pages = [page for page in old if old[page].is_served and page in new and not is_asset(page)]
+    lost_pages = [page for page in served_pages if new[page].status in _LOST_STATUSES]
+    lost_count, total = (
+        len({generalize_path(_path_of(page)) for page in each}) for each in (lost_pages, served_pages)
+    )
+    # An asset's name often changes with its content. Its folder shows whether such files used to be found.
+    old_assets = {asset for answer in old.values() for asset in answer.assets if asset in old}
+    by_folder = group_by_key((_top_folder(asset), old[asset].is_served) for asset in old_assets)
+    new_assets = {asset for answer in new.values() for asset in answer.assets}
+    for page, answer in new.items():
+        is_renamed_asset = page in new_assets and all(by_folder.get(_top_folder(page), [False]))
+        was_served = old[page].is_served if page in old else is_renamed_asset
+        if answer.status == NOT_FOUND and was_served and page in referrers:
+            reason = f"but {_path_of(referrers[page])} refers to it"
+        elif answer.status == NOT_FOUND and was_served and page == home:
+            reason = "and is the home page"
+        elif page in lost_pages and is_mass_loss(lost_count, total):
+            reason = f"like {lost_count} of {total} paths"
+        else:
+            continue
+        yield page, Regression(_route_of(page), Harm.VANISHED, f"it answers {answer.status}, {reason}")
+
+
+def list_removed_paths(new: Answers, old: Answers) -> list[str]:
+    """Return the paths of all pages that only the old release has."""
+    served_pages = (page for page in old if old[page].is_served and not is_asset(page))
+    return sorted({_path_of(page) for page in served_pages if page in new and new[page].status in (NOT_FOUND, 410)})
+
+
+def is_still_worse(harm: Harm, new: Answer, old: Answer | None, first: Answer | None) -> bool:
+    """Return whether another pair of answers shows the same harm.
+
+    ``old`` is what the other release answers now, and ``first`` what it answered at first. Either may be unknown.
+    """
+    if harm is Harm.VANISHED:
+        # Only the new release may know the name of an asset.
+        return not new.is_served and (not first or not old or old.is_served)
+    references = [answer for answer in (old, first) if answer]
+    return all(reference.is_served and _find_harm(new, reference) is harm for reference in references)
+
+
+def _describe(page: str, harm: Harm, new: Answer, old: Answer) -> Regression:
+    evidence = f"it answers {new.status}, against {old.status}"
+    if harm is Harm.SLOW:
+        evidence = f"{new.duration_s * 1000:.0f} ms, against {old.duration_s * 1000:.0f} ms"
+    elif new.status == NO_ANSWER:
+        evidence = f"it does not answer, against {old.status}"
+    return Regression(_route_of(page), harm, evidence)
+
+
+def _page_of(request: Request) -> str:
+    return request.domain + request.path
+
+
+def _path_of(page: str) -> str:
+    return "/" + page.partition("/")[2]
+
+
+def _route_of(page: str) -> str:
+    return f"GET {_path_of(page)}"
+
+
+def _top_folder(page: str) -> str:
+    return dirname(_path_of(page).partition("?")[0]).split("/")[1]

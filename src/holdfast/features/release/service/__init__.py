@@ -1,0 +1,1 @@
+"""The part of ``release`` that runs on servers."""

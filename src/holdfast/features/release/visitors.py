@@ -1,0 +1,94 @@
+"""Follow an application's requests in the edges' logs, and decide how long they are worth watching."""
+
+import time
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from holdfast.core.context import RunContext
+from holdfast.core.contract.hooks.traffic import Request, is_asset
+from holdfast.core.status.comparison import MIN_COUNT, has_failed, route_of
+from holdfast.core.status.traffic import TIMEOUT_S, run_collectors
+
+# The balancer takes 10 s to give a server its full share. A suspicion extends the watch to MAX_WATCH_S.
+MIN_WATCH_S, USUAL_WATCH_S, MAX_WATCH_S = 8.0, 30.0, 45.0
+# A site that had no request for this long, or fewer than this in a minute, is quiet. Watching it would show nothing.
+_SILENCE_S, _BUSY_PER_MINUTE = 6.0, 30
+# A route with this many requests in a minute is worth waiting for.
+_AWAITED_PER_MINUTE = 6
+_MAX_KEPT = 10_000
+
+
+class RequestLog:
+    """The requests that have been read so far, oldest first. Their times are those of this computer's clock."""
+
+    def __init__(self, component: str, since_s: float) -> None:
+        self._component, self._since_s = component, since_s
+        self._positions: dict[str, tuple[int, ...]] = {}
+        self._reported_gaps: set[str] = set()
+        self.earlier: list[Request] = []
+        self.later: list[Request] = []
+
+    async def read(self, ctx: RunContext) -> None:
+        """Sort the new requests into ``earlier`` or ``later``. A log that cannot be read is reported."""
+        calls = {}
+        for member in ctx.reachable_members(*ctx.design.components):
+            if make_call := ctx.design.components[member.component].diagnostics.requests:
+                call = make_call(ctx.design.contexts[member], self._component, self._positions.get(member.host, ()))
+                calls[member.host] = {"requests": (call, TIMEOUT_S)}
+        answers, gaps = await run_collectors(ctx.fleet, calls)
+        for host, answer in answers.items():
+            if "position" in (log := answer.get("requests", {})):
+                self._positions[host], offset_s = tuple(log["position"]), time.time() - log["now_s"]
+                for fields in log["requests"]:
+                    logged = Request(*fields)
+                    request = replace(
+                        logged, at_s=logged.at_s + offset_s, client=(logged.client[0], logged.client[1])
+                    )
+                    (self.earlier if request.at_s < self._since_s else self.later).append(request)
+        self.earlier, self.later = (
+            sorted(requests, key=lambda request: request.at_s)[-_MAX_KEPT:] for requests in (self.earlier, self.later)
+        )
+        for gap in set(gaps) - self._reported_gaps:
+            ctx.report(f"the release is judged without this log: {gap}")
+        self._reported_gaps.update(gaps)
+
+
+def split_by_release(
+    requests: Sequence[Request], new_hosts: Collection[str], old_hosts: Collection[str], since_s: float
+) -> tuple[list[Request], list[Request]]:
+    """Return what the new release answered since ``since_s``, and what the old one answered at any time."""
+    # The log names no server for a request that made it crash or hang. Blame the new release, if that is new too.
+    unanswered = [request for request in requests if not request.server and has_failed(request)]
+    known_routes = {route_of(request) for request in unanswered if request.at_s < since_s}
+    new = [request for request in unanswered if route_of(request) not in known_routes]
+    old = []
+    for request in requests:
+        if request.server in old_hosts:
+            old.append(request)
+            if request.is_second_try and request.at_s >= since_s:
+                new.append(replace(request, status=404))
+        elif request.server in new_hosts and request.at_s >= since_s:
+            new.append(request)
+    return new, old
+
+
+def needs_more_requests(
+    new: Sequence[Request], everything: Sequence[Request], now_s: float, watched_s: float, has_suspicion: bool
+) -> bool:
+    """Return whether to go on watching. ``new`` are the requests that the new release has answered."""
+    last_minute = [request for request in everything if request.at_s > now_s - 60]
+    silent_s = now_s - max((request.at_s for request in last_minute), default=0.0)
+    if has_suspicion:
+        return watched_s < MAX_WATCH_S and silent_s < 2 * _SILENCE_S
+    # Visitors who have only just come count as much as those of a whole minute.
+    rate = max(len(last_minute), 4 * sum(request.at_s > now_s - 10 for request in last_minute))
+    if silent_s >= _SILENCE_S or rate < _BUSY_PER_MINUTE or watched_s >= USUAL_WATCH_S:
+        return False
+    pages = [
+        request for request in last_minute if request.server and request.status < 400 and not is_asset(request.path)
+    ]
+    counts, new_counts = Counter(map(route_of, pages)), Counter(map(route_of, new))
+    lasting_routes = {route_of(request) for request in pages if request.at_s > now_s - 15}
+    awaited_routes = (route for route in lasting_routes if counts[route] >= _AWAITED_PER_MINUTE)
+    return watched_s < MIN_WATCH_S or any(new_counts[route] < MIN_COUNT for route in awaited_routes)
