@@ -96,6 +96,7 @@ nav:
           - Settings: how-to/settings.md
           - Update Holdfast: how-to/upgrade.md
           - Hosts: how-to/hosts.md
+          - Bad releases: how-to/safe-releases.md
           - Staging: how-to/staging.md
           - CI pipeline: how-to/pipeline.md
           - Major upgrades: how-to/major-upgrades.md

@@ -357,7 +357,7 @@ class Spec:
         """The domains of all applications, of their staging copies and of the edge's redirects, sorted."""
         names = {name for layer in self.of_kind("app") for name in ApplicationOptions.of(layer).domains}
         names.update(self.edge.own_domains)
-        return tuple(sorted(names | {staging.domain for staging in self.stagings.values()}))
+        return tuple(sorted(names | {staging.domain for staging in self.stagings.values() if staging.domain}))
 
 
 @dataclass(frozen=True, slots=True)

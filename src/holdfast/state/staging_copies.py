@@ -14,7 +14,10 @@ VISITOR_USER = "staging"
 
 @dataclass(frozen=True, slots=True)
 class Staging:
-    """The staging copy of an application: its domain, and the single host that runs it."""
+    """The staging copy of an application: its domain, and the single host that runs it.
+
+    The copy for a rehearsal has the domain "". The edge does not serve it, and no certificate names it.
+    """
 
     domain: str
     host: str

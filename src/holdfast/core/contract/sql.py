@@ -143,7 +143,8 @@ class SqlTerms(Terms):
       client should prefer the nearest.
     - ``standalone_program``: the program that manages the database of a staging copy. With ``load FOLDER ACCOUNT
       PASSWORD_FILE`` it creates the server from the output of `BackupTasks.dump`. With ``serve FOLDER PORT PREFIX``
-      it runs the server, which uses the certificate PREFIX.crt and the key PREFIX.key.
+      it runs the server, which uses the certificate PREFIX.crt and the key PREFIX.key. With ``locks FOLDER ACCOUNT
+      PORT PASSWORD_FILE`` it prints what schema changes block now, in lines such as "writes to orders".
     - ``rotation_user``: set if the engine allows only one password per user. Given an account, it returns the name of
       a second user, which has the account's privileges and, during a rotation, the new password.
     """

@@ -14,10 +14,12 @@ from holdfast.cli.options import (
     YesOption,
     emit,
 )
+from holdfast.common.errors import UsageError
 from holdfast.core.apply import gate
 from holdfast.core.opening import CLUSTER_FILE, open_cluster
 from holdfast.features.release.listing import list_releases, release_lines
 from holdfast.features.release.steps import release_source, roll_back_release, select_source
+from holdfast.features.staging.rehearsal import rehearse_release
 
 
 def release(
@@ -28,12 +30,24 @@ def release(
     rebuild: Annotated[
         bool, typer.Option("--rebuild", help="Fetch the image or its base again, and build without cached layers.")
     ] = False,
+    skip_judgement: Annotated[
+        bool, typer.Option("--skip-judgement", help="Do not compare the new release's requests with the old one's.")
+    ] = False,
+    rehearse: Annotated[
+        bool, typer.Option("--rehearse", help="Only try the release and its migration on a copy from the backups.")
+    ] = False,
 ) -> None:
     """Deploy the application's source directory. Each host must be healthy before the next one is changed.
 
-    If the new release fails or does not become healthy, the previous release is restored automatically.
+    If the new release does not become healthy, or serves real requests worse on its first host, the previous release
+    is restored automatically.
     """
-    release_source(file, app, yes, timeout_s, rebuild)
+    if not rehearse:
+        release_source(file, app, yes, timeout_s, rebuild, skip_judgement)
+    elif rebuild or skip_judgement:
+        raise UsageError("--rehearse goes with neither --rebuild nor --skip-judgement")
+    else:
+        rehearse_release(file, app, yes)
 
 
 def release_list(app: AppOption = "", file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:

@@ -6,7 +6,7 @@ VERBS = {
     "release": Verb(
         CHANGE,
         "Deploy a new release of the application, host by host.",
-        ("holdfast release", "holdfast release --app news", "holdfast release rollback --app news"),
+        ("holdfast release", "holdfast release --rehearse", "holdfast release rollback --app news"),
     ),
     "release list": Verb(LOOK, "Releases with their time, operator, commit and outcome.", ("holdfast release list",)),
     "release rollback": Verb(

@@ -47,11 +47,27 @@ from holdfast.state.staging_copies import STAGING_PREFIX, Staging
 
 def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     """Create or replace an application's staging copy with ``name`` as its domain. Raises UsageError, RunError."""
-    requested_at, spec = datetime.now(UTC), load(file)
+    spec = load(file)
     layer = spec.layers[resolve_application(file, spec, app)]
     if reason := find_obstacle(spec, layer):
         raise UsageError(reason)
     domain, old_staging = _choose_domain(spec, layer, name), spec.stagings.get(layer.name)
+    cluster, operation = plan_copy(file, spec, layer, domain, format_command(spec, layer, "create"))
+    if old_staging and old_staging.domain:
+        say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
+    old_ca_certificate = authority_file(file).read_text()
+    perform(cluster, operation, yes)
+    if authority_file(file).read_text() != old_ca_certificate and not spec.edge.acme:
+        say(f"the CA certificate {authority_file(file)} now covers the new name: browsers must import it again")
+    say(
+        f"done: https://{domain}/ serves the copy, once DNS points there. "
+        f"Next: holdfast {format_command(spec, layer, 'login')}"
+    )
+
+
+def plan_copy(file: Path, spec: Spec, layer: Layer, domain: str, command: str) -> tuple[Cluster, Operation]:
+    """Return the cluster with a copy of an application, and show the operation that makes it. Raises RunError."""
+    requested_at = datetime.now(UTC)
     host, dump_argv = _choose_host_and_dump_command(cluster_of(file, make_design(spec)), layer)
     cluster = _cluster_with_staging(file, spec, layer, Staging(domain, host))
     plan = _plan_and_show(cluster)
@@ -59,17 +75,7 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     # This task fills the copy with production's data.
     task = tasks.fill_task(staging_context, dump_argv, requested_at)
     show(step_lines(task))
-    if old_staging:
-        say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
-    old_ca_certificate = authority_file(file).read_text()
-    steps = (task,) if plan.is_empty else (plan, task)
-    perform(cluster, Operation(format_command(spec, layer, "create"), steps), yes)
-    if authority_file(file).read_text() != old_ca_certificate and not spec.edge.acme:
-        say(f"the CA certificate {authority_file(file)} now covers the new name: browsers must import it again")
-    say(
-        f"done: https://{domain}/ serves the copy, once DNS points there. "
-        f"Next: holdfast {format_command(spec, layer, 'login')}"
-    )
+    return cluster, Operation(command, (task,) if plan.is_empty else (plan, task))
 
 
 def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeout_s: float) -> None:
@@ -134,7 +140,7 @@ def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     """Return the copy's domain: ``name``, else the existing copy's domain, else a subdomain of production."""
     old_staging, domains = spec.stagings.get(layer.name), ApplicationOptions.of(layer).domains
     default_domain = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
-    domain = name.lower() or (old_staging.domain if old_staging else default_domain)
+    domain = name.lower() or (old_staging and old_staging.domain) or default_domain
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
         reason = f"{name!r} is not a DNS name" if name else f"{layer.name} has no `domains`"
         raise UsageError(f"{reason}: give the copy a domain, as in --name staging.example.org")
@@ -225,6 +231,11 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
     if layer.name not in spec.stagings or not cluster.design.members_of(StagingNames(layer).member):
         raise UsageError(
             f"{layer.name} has no staging copy: holdfast {format_command(spec, layer, 'create')} makes one"
+        )
+    if not spec.stagings[layer.name].domain:
+        removal = format_command(spec, layer, "remove")
+        raise UsageError(
+            f"the copy of {layer.name} belongs to a rehearsal; if that was interrupted: holdfast {removal}"
         )
     return cluster, layer, spec.stagings[layer.name]
 

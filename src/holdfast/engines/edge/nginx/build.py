@@ -141,7 +141,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
         Need(DetourTerms.kind, scope="here"),
         Need("public-certificate", optional=True, connects=False),
         *((Need("staging", starts_first=False, optional=True),) if spec.stagings else ()),
-        *(Need("tls-proxy", name, optional=True) for name in spec.stagings),
+        *(Need("tls-proxy", name, optional=True) for name, staging in spec.stagings.items() if staging.domain),
     )
     offers = (*public_offers, Offer(ACCESS_LOG, NOT_FOUND_PORT))
     # Balancers trust what arrives through this port, so only nginx may use it.

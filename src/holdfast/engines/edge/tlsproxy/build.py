@@ -62,7 +62,7 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
             continue
         offers.append(Offer(TlsProxyTerms(HttpTerms.kind), port, layer=name, unauthenticated=True))
         needs.append(Need(HttpTerms.kind, name, scope="here", starts_first=False))
-        if name in spec.stagings and spec.stagings[name].host == host.name:
+        if (staging := spec.stagings.get(name)) and staging.domain and staging.host == host.name:
             offers.append(Offer(TlsProxyTerms(StagingTerms.kind), port + 1, layer=name, unauthenticated=True))
             needs.append(Need(StagingTerms.kind, name, scope="here", starts_first=False, optional=True))
     return Declaration(tuple(offers), tuple(needs), user=USER)

@@ -96,7 +96,8 @@ def production_domains(spec: Spec, production: Layer) -> tuple[str, ...]:
 
 
 def _staging_domain(spec: Spec, production: Layer) -> str:
-    return spec.stagings[production.name].domain
+    """Return the domain under which the copy gets its requests. A rehearsal replays those of production."""
+    return spec.stagings[production.name].domain or production_domains(spec, production)[0]
 
 
 def _has_database(spec: Spec, production: Layer) -> bool:
@@ -110,7 +111,9 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
     # The copy's domain replaces production's domains in the environment, except in mail addresses and longer names.
     domain_pattern = "|".join(map(re.escape, production_domains(spec, production)))
     environment = {
-        name: re.sub(rf"(?<![\w.@-])({domain_pattern})(?![\w.-])", _staging_domain(spec, production), text)
+        name: re.sub(
+            rf"(?<![\w.@-])({domain_pattern})(?![\w.-])", spec.stagings[production.name].domain or r"\1", text
+        )
         for name, text in production_options.environment.items()
         # The copy listens on a port of its own.
         if (name, text) != ("PORT", str(port_of(production)))
@@ -154,14 +157,14 @@ def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
     includes the program that runs the copy's own database server. The firewall blocks the copy's access to
     production's database.
     """
-    names, domain = StagingNames(production), _staging_domain(spec, production)
+    names, domain = StagingNames(production), spec.stagings[production.name].domain
     declaration = declare_application(spec, staging_layer(spec, production), host)
     terms = StagingTerms(domain, names.password_secret, production_domains(spec, production))
     return replace(
         declaration,
-        offers=(Offer(terms, names.port, unauthenticated=True),),
+        offers=(Offer(terms, names.port, unauthenticated=True),) if domain else (),
         needs=(*declaration.needs, Need("sql", AppOptions.of(production).database, optional=True, connects=False)),
-        ports=(names.database_port,),
+        ports=(names.database_port,) if domain else (names.port, names.database_port),
         untrusted_users=tuple(
             replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted_users
         ),
@@ -269,6 +272,7 @@ def _render_settings(context: Context, copy_layer: Layer) -> str:
         f"{names.folder}/database",
         database_account(production.name),
     )
+    locks_command = (names.program_path("database"), "locks", *load_command[2:], str(names.database_port))
     has_database = _has_database(context.spec, production)
     listen_addresses = [(context.host.address, names.port)]
     if has_database:
@@ -285,6 +289,8 @@ def _render_settings(context: Context, copy_layer: Layer) -> str:
         "files": {folder: data_folder_path(context.spec, production, folder) for folder in sorted(options.files)},
         "files_in_code": folders_in_code(production),
         "load": (*load_command, names.config_path("database-password")) if has_database else (),
+        "locks": (*locks_command, names.config_path("database-password")) if has_database else (),
+        "command": names.program_path("command"),
     }
     return json.dumps(settings, indent=1) + "\n"
 

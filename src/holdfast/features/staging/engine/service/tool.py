@@ -4,6 +4,9 @@ tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the com
 tool SETTINGS list           print JSON: `now` has each code file's digest and size, `before` its earlier digest
 tool SETTINGS send           print the files named on standard input (JSON) in base64, each followed by a line "."
 tool SETTINGS note           merge the digests on standard input (JSON) into `before`; null marks a deleted file
+tool SETTINGS code RELEASE   replace the code with the folder RELEASE; running programs keep the former code
+tool SETTINGS migrate SECONDS COMMAND   run COMMAND, and print its duration and locks; SECONDS is `longest_lock`
+tool SETTINGS restart        restart the copy's programs
 
 `before` is the baseline: the digests of the code as it was copied or last promoted. To *promote* a file is to take
 it from the copy back to production.
@@ -18,9 +21,10 @@ import shlex
 import stat
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -30,9 +34,11 @@ from holdfast.host import commands, disks, files, records
 from holdfast.host.errors import HostError
 from holdfast.host.packing import retry_on_deleted_files
 from holdfast.host.peers import accepts_connections
-from holdfast.host.waiting import holds_within
+from holdfast.host.waiting import FOREVER, holds_within, polls
 
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
+# The pause between two looks at a migration's locks, and the timeout of one look.
+LOCKS_PAUSE_S, LOCKS_TIMEOUT_S = 0.1, 30.0
 # `send` encodes this many bytes in each line of its output.
 LINE_BYTES = 3 * 2**16
 # Larger files are neither hashed nor promoted. Otherwise a huge sparse file could stall the hashing.
@@ -49,6 +55,8 @@ PACK_COMMAND = "{{ {tar} --create --hard-dereference --directory={source} . || [
     upload_folders="files",
     uploads_in_code="files_in_code",
     load_command="load",
+    locks_command="locks",
+    runner="command",
 )
 @dataclass(frozen=True, slots=True)
 class StagingSettings:
@@ -63,6 +71,8 @@ class StagingSettings:
       whole data folder.
     - ``uploads_in_code``: the names of those folders that the application expects inside its code.
     - ``load_command``: the command that creates the copy's database from a dump.
+    - ``locks_command``: the command that prints what the database's locks block now.
+    - ``runner``: the program that runs a command as the copy.
     """
 
     user: str
@@ -75,11 +85,18 @@ class StagingSettings:
     upload_folders: dict[str, Path]
     uploads_in_code: tuple[str, ...]
     load_command: tuple[str, ...]
+    locks_command: tuple[str, ...] = ()
+    runner: str = ""
 
     @property
     def code_dir(self) -> Path:
         """The folder with the copy's code."""
         return self.folder / "code"
+
+    @property
+    def former_code_dir(self) -> Path:
+        """The folder to which a rehearsal moves the live release's code."""
+        return self.folder / "former-code"
 
     @property
     def created_file(self) -> Path:
@@ -155,6 +172,7 @@ def clear_copy(settings: StagingSettings) -> None:
     user = pwd.getpwnam(settings.user)
     files.remove(settings.created_file)
     files.remove(settings.baseline_file)
+    files.remove(settings.former_code_dir)
     for folder in (settings.code_dir, settings.folder / "database", settings.state_dir):
         files.remove(folder)
         files.make_folder(folder, 0o700, user.pw_uid, user.pw_gid)
@@ -192,12 +210,61 @@ def fill(settings: StagingSettings, settings_path: str, dump_argv: Sequence[str]
         raise
     finally:
         commands.systemctl("start", *settings.units, timeout_s=START_TIMEOUT_S)
+    wait_until_listening(settings)
+
+
+def wait_until_listening(settings: StagingSettings) -> None:
+    """Wait until the copy's application and database accept connections. Raises HostError."""
     is_listening = partial(accepts_connections, timeout_s=2.0)
     if not holds_within(lambda: all(map(is_listening, settings.listen_addresses)), START_TIMEOUT_S):
         unit_options = (f"--unit={unit}" for unit in settings.units)
         journal = commands.run(("journalctl", "-o", "cat", "-n", "8", *unit_options), 60.0)
         raise HostError(f"the copy has its data, but does not start:\n{journal.stdout.strip()}")
     print("the copy is running")
+
+
+def replace_code(settings: StagingSettings, release: Path) -> None:
+    """Give the copy another release's code. Raises HostError.
+
+    Running programs keep the former code, as production's do during a migration: their mount follows its folder.
+    """
+    user = pwd.getpwnam(settings.user)
+    files.move(settings.code_dir, settings.former_code_dir)
+    files.make_folder(settings.code_dir, 0o700, user.pw_uid, user.pw_gid)
+    copy_folder(settings, release, settings.code_dir)
+    in_code = {name: path for name, path in settings.upload_folders.items() if name in settings.uploads_in_code}
+    copy_uploads(replace(settings, upload_folders=in_code))
+
+
+def read_locks(settings: StagingSettings) -> set[str]:
+    """Return what the locks in the copy's database block now. Raises HostError."""
+    if not settings.locks_command:
+        return set()
+    argv = ("sh", "-c", as_user(settings.user, *settings.locks_command))
+    return set(commands.run(argv, LOCKS_TIMEOUT_S, cwd="/").stdout_or_raise().splitlines())
+
+
+def migrate(settings: StagingSettings, longest_lock_s: float, command: str) -> None:
+    """Run a migration on the copy, and print how long it took and what its locks blocked. Raises HostError."""
+    blocked_s: dict[str, float] = defaultdict(float)
+    started_s = looked_s = time.monotonic()
+    # No timeout is needed here: the systemd unit that runs this program has one.
+    with commands.spawn((settings.runner, "sh", "-ec", command), FOREVER, stdout=None, stderr=None) as migration:
+        for _ in polls(FOREVER, LOCKS_PAUSE_S):
+            if migration.poll() is not None:
+                break
+            locks = read_locks(settings)
+            former_s, looked_s = looked_s, time.monotonic()
+            for lock in locks:
+                blocked_s[lock] += looked_s - former_s
+    if migration.returncode:
+        raise HostError(f"the migration failed on the copy: exit code {migration.returncode}")
+    print(f"the migration took {time.monotonic() - started_s:.1f} s on the copy")
+    for lock, duration_s in sorted(blocked_s.items(), key=lambda item: -item[1])[:10]:
+        excess = f", which is more than `longest_lock` ({longest_lock_s:g} s)" if duration_s > longest_lock_s else ""
+        print(f"it blocked {lock} for {duration_s:.1f} s{excess}")
+    if settings.locks_command and not blocked_s:
+        print("it held no lock long enough to be seen")
 
 
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
@@ -233,12 +300,19 @@ def send(settings: StagingSettings, names: Sequence[str]) -> None:
         print(".")
 
 
-def main(settings_path: str, subcommand: str, *dump_argv: str) -> None:
+def main(settings_path: str, subcommand: str, *arguments: str) -> None:
     """Run a subcommand. Raises HostError, OSError."""
     settings = records.read(StagingSettings, Path(settings_path))
     baseline = json.loads(settings.baseline_file.read_text()) if settings.baseline_file.exists() else {}
     if subcommand == "fill":
-        fill(settings, settings_path, dump_argv)
+        fill(settings, settings_path, arguments)
+    elif subcommand == "code":
+        replace_code(settings, Path(arguments[0]))
+    elif subcommand == "migrate":
+        migrate(settings, float(arguments[0]), arguments[1])
+    elif subcommand == "restart":
+        commands.systemctl("restart", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
+        wait_until_listening(settings)
     elif subcommand == "note":
         merged_digests = baseline | json.load(sys.stdin)
         new_baseline = {name: digest for name, digest in merged_digests.items() if digest}
