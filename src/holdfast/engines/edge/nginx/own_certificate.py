@@ -39,7 +39,7 @@ def check_user_files(
     password_problems = (
         check_password_file(layer, place, texts[f"passwords.{place}"]) for place in options.passwords
     )
-    problems = (*key_problems, *chain(*password_problems))
+    problems: tuple[Problem | Finding, ...] = (*key_problems, *chain(*password_problems))
     if "certificate" not in texts:
         return problems
     # `tls` is imported only when needed, because the cryptography library takes 100 ms to load.
