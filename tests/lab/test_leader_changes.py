@@ -55,7 +55,8 @@ class Handler(BaseHTTPRequestHandler):
         elif self.path != "/healthz":
             try:
                 work()
-            except Exception:
+            except Exception as error:
+                os.write(1, f"failed with {error!r:.150}\\n".encode())
                 if "exit" in sys.argv:
                     os._exit(1)
                 status = 500
@@ -148,4 +149,9 @@ def test_a_power_cut_fails_no_get(site):
     site.ready()
     leader = site.leader("postgres")
     results = visit_during(lambda: site.power("off", leader), after_s=15)
+    for host in set("abcd") - {leader}:
+        print(
+            site.inside(host, "journalctl", "--since=-30s", "--output=short-precise", "--unit=app*", "--unit=haproxy")
+        )
+    print(site.inside("d", "tail", "--lines=400", "/var/log/nginx/access.log"))
     assert {status for status, _ in results} == {200}
