@@ -23,7 +23,7 @@ def test_new_files_go_to_the_user_and_those_of_root_stay(tmp_path: Path) -> None
     for folder in (home / ".holdfast/runs", system):
         folder.mkdir(parents=True)
     os.chown(home, UID, UID)
-    (home / "of-root").touch()
+    (home / "of-root.txt").touch()
     (system / "shadow").touch()
     # init would refuse a state folder with these in it.
     sudo_holdfast(home, "init -a peak=2")
@@ -37,4 +37,4 @@ def test_new_files_go_to_the_user_and_those_of_root_stay(tmp_path: Path) -> None
         sudo_holdfast(home, command)
     assert (home / "a/trial/.holdfast/vault.json").exists()
     of_root = {path.name for path in tmp_path.rglob("*") if path.lstat().st_uid == 0}
-    assert of_root == {"of-root", "system", "shadow", "hard", "picture.svg"}
+    assert of_root == {"of-root.txt", "system", "shadow", "hard", "picture.svg"}

@@ -217,8 +217,9 @@ def test_a_project_that_does_not_say_how_it_runs_gets_no_sample(desk, files):
 
 @pytest.mark.slow
 def test_the_planner_writes_no_sample_into_a_project(desk):
-    init(desk, {"main.rs": ""}, "-a", "software=django")
-    assert (FILE.exists(), Path("app").exists()) == (True, False)
+    code, output = init(desk, {"main.rs": ""}, "-a", "software=django")
+    assert (code, FILE.exists(), Path("app").exists()) == (Exit.UNFIT, True, False)
+    assert "set `source`" in output
 
 
 @pytest.mark.slow

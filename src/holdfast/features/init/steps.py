@@ -90,6 +90,12 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     )
     if text:
         _write_cluster_file(file, text, answers, given_servers)
+        if missing := [f"{name}/" for name in app_folders(answers) if not (file.parent / name).exists()]:
+            say(
+                f"This folder is a project, so there is no sample in {format_list(missing)}. First set `source` "
+                "and the command to your own."
+            )
+            return False
     elif must_keep_file:
         say(f"{file} was edited or applied, so it stays as it is. The plan above is for its hosts.")
     elif file.exists():
@@ -129,9 +135,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
     texts, folders = {file.name: add_stamp(text)}, app_folders(answers)
     is_project = holds_code(file)
     for folder, app in folders.items():
-        if is_project and not (file.parent / folder).exists():
-            say(f"This folder is a project, so {folder}/ gets no sample. Set `source` and the command to your own.")
-        elif not (file.parent / folder).exists():
+        if not is_project and not (file.parent / folder).exists():
             texts |= {
                 f"{folder}/{name}": sample for name, sample in _read_sample(app.software.sample, app.layout.root)
             }
