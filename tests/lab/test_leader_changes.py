@@ -90,6 +90,8 @@ def ask(app, path="/", method="GET"):
 def visit_during(event, after_s):
     """Return what visitors of both applications get while ``event`` runs, and for ``after_s`` more."""
     with ThreadPoolExecutor(200) as pool:
+        # These replace the connections that an earlier test has broken, too long ago for a repeat.
+        list(pool.map(ask, ["app"] * 100))
         change = pool.submit(lambda: (time.sleep(2), event(), time.sleep(after_s)))
         visits = []
         while not change.done():
