@@ -132,7 +132,8 @@ def test_a_switchover_fails_no_get(site, layer, measured):
     slowest_s = max(seconds for _, seconds in results)
     measured(f"slowest GET in a switchover of the {layer} (s)", f"{slowest_s:.1f}")
     assert {status for status, _ in results} == {200}
-    assert slowest_s <= 3
+    with measured.in_time():
+        assert slowest_s <= 3
 
 
 def test_repeats_are_bounded(site):
