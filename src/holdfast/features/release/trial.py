@@ -78,7 +78,7 @@ class ReleaseTrial(Trial):
 
     async def begin(self, ctx: RunContext) -> None:
         """Note what works before the migration. Judge the servers that an interrupted command has changed."""
-        members = [each for each in ctx.reachable_members(self.component) if each.host not in self.standby_hosts]
+        members = self._members_in_charge(ctx)
         pending = {change.member for change in self.plan.changes if change.effect >= Effect.RESTART}
         changed = [member for member in members if member not in pending] if self.is_resumed else []
         await wait_for(ctx, changed)
@@ -108,6 +108,10 @@ class ReleaseTrial(Trial):
             self._before_change = await replayer.replay(ctx, self._old[0].host, self._pages, OLD_LIMIT_S)
             self._broken = self._find_broken_pages()
             await self.before_use(ctx, self._first)
+
+    def _members_in_charge(self, ctx: RunContext) -> list[Member]:
+        """Return the application's reachable members, without those of a standby site."""
+        return [each for each in ctx.reachable_members(self.component) if each.host not in self.standby_hosts]
 
     async def _find_serving(self, ctx: RunContext, members: Sequence[Member]) -> list[Member]:
         """Return the members that get visitors. Of a single instance, that is only its leader."""
@@ -145,7 +149,7 @@ class ReleaseTrial(Trial):
         if member != self._first or self._is_over:
             return
         self._is_over = True
-        members = [each for each in ctx.reachable_members(self.component) if each.host not in self.standby_hosts]
+        members = self._members_in_charge(ctx)
         if not self._old:
             if ctx.design.components[self.component].leading.roles:
                 # A single instance has moved to another host.
