@@ -90,12 +90,15 @@ def summarize(
 
 def switch_over(folder: Path, store: Store, times: int) -> Iterator[tuple[object, ...]]:
     """Measure planned switchovers of one layer."""
-    with visiting(VIP, store.applications) as visits:
-        for _ in range(times):
+    visits: list[Visit] = []
+    for _ in range(times):
+        # Asking all members takes as much processor time as the visitors do, so the two take turns.
+        healthy(folder)
+        with visiting(VIP, store.applications) as new_visits:
             time.sleep(AFTERMATH_S)
-            healthy(folder)
             run([*HOLDFAST, "switchover", "--layer", store.layer, "--yes"], folder)
-        time.sleep(AFTERMATH_S)
+            time.sleep(AFTERMATH_S)
+        visits += new_visits
     yield from summarize(f"{times} switchovers of {store.component}", store.applications, visits)
 
 
