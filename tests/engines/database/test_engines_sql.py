@@ -374,6 +374,10 @@ def statistics(**up: str) -> Answer:
         (statistics(leader="", replicas="bc"), "no database leader is reachable"),
         (statistics(leader="ab", replicas="c"), "a and b both say they are the database leader"),
         (statistics(leader="a", replicas=""), "no database replica is reachable"),
+        (
+            http_answer("# pxname,svname,status,bck,check_status\nsql_leader,a,DOWN,0,* L6TOUT\n"),
+            "no database leader is reachable in time: this host or a is overloaded or frozen",
+        ),
     ],
 )
 def test_a_router_says_whom_it_would_use(output: Answer, words: str) -> None:

@@ -32,7 +32,7 @@ def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) ->
     for backend, servers in up_servers.items():
         servers_in_use = servers[:1] if backend in multi_writer_backends else servers
         if problem := _describe_problem(backend, servers_in_use, len(backends[backend])):
-            problems.append(problem)
+            problems.append(problem + ("" if servers else _explain_lateness(backend, rows)))
     facts = {_display_name(backend): ", ".join(servers) for backend, servers in up_servers.items()}
     # An unavailable application server does not degrade the router. The application's own probe reports it.
     if unavailable_servers := _unavailable_web_servers(rows):
@@ -95,6 +95,13 @@ def _describe_problem(backend: str, up_servers: list[str], server_count: int) ->
     if not up_servers:
         return f"no {role} is reachable"
     return "" if len(up_servers) == 1 else f"{' and '.join(up_servers)} both say they are the {role}"
+
+
+def _explain_lateness(backend: str, rows: Sequence[dict[str, str]]) -> str:
+    """Return a remark if a backend's servers take connections, but are too late with the TLS handshake (L6TOUT)."""
+    own_rows = (row for row in rows if row["pxname"] == backend)
+    late_servers = [row["svname"] for row in own_rows if "L6TOUT" in row.get("check_status", "")]
+    return f" in time: this host or {', '.join(late_servers)} is overloaded or frozen" if late_servers else ""
 
 
 def read_relays(output: Output, units: Sequence[str]) -> Reading:
