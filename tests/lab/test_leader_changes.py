@@ -34,7 +34,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 idle = []
 def connect():
     url = os.environ.get("CACHE_URL")
-    cache = url and redis.Redis.from_url(url, single_connection_client=True)
+    cache = url and redis.Redis.from_url(url)
     return psycopg.connect(os.environ["DATABASE_URL"], autocommit=True), cache
 def work():
     try:
@@ -87,7 +87,7 @@ def ask(app, path="/", method="GET"):
         link.close()
 
 
-def visit_during(event, after_s):
+def visit_during(event, after_s, method="GET"):
     """Return what visitors of both applications get while ``event`` runs, and for ``after_s`` more."""
     with ThreadPoolExecutor(200) as pool:
         # These replace the connections that an earlier test has broken, too long ago for a repeat.
@@ -95,7 +95,7 @@ def visit_during(event, after_s):
         change = pool.submit(lambda: (time.sleep(2), event(), time.sleep(after_s)))
         visits = []
         while not change.done():
-            visits += (pool.submit(ask, app) for app in ("app", "exits"))
+            visits += (pool.submit(ask, app, "/", method) for app in ("app", "exits"))
             time.sleep(0.1)
         change.result()
     return [visit.result() for visit in visits]
@@ -134,6 +134,12 @@ def test_a_switchover_fails_no_get(site, layer, measured):
     assert {status for status, _ in results} == {200}
     with measured.in_time():
         assert slowest_s <= 3
+
+
+def test_a_switchover_of_the_cache_fails_no_post_of_a_client_that_reconnects(site):
+    site.ready()
+    results = visit_during(lambda: site.holdfast("switchover", "--layer", "cache", "-y"), after_s=2, method="POST")
+    assert {status for status, _ in results} == {200}
 
 
 def test_repeats_are_bounded(site):

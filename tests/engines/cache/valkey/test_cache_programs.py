@@ -245,9 +245,12 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
     assert said[0] == "10.5.0.2 CONFIG SET replica-priority 1", "the one that is ahead takes over"
     assert [each for each in said if "SENTINEL REPLICAS" not in each] == [
         "10.5.0.2 CONFIG SET replica-priority 1",
+        "10.5.0.1 SET holdfast:leaving 1 PX 5000",
+        "10.5.0.1 CLIENT LIST",
         "10.5.0.1 CLIENT PAUSE 5000 WRITE",
         "10.5.0.1 SENTINEL FAILOVER cache",
         "10.5.0.1 REPLICAOF 10.5.0.2 6379",
         "10.5.0.1 CLIENT UNPAUSE",
+        "10.5.0.2 DEL holdfast:leaving",
         "10.5.0.2 CONFIG SET replica-priority 100",
     ]

@@ -76,18 +76,19 @@ def test_the_routers_check_may_do_what_it_asks_and_no_more() -> None:
     assert isinstance(terms, CacheTerms)
     (login, welcome), (question, answer) = terms.checks
     assert (login, welcome) == ("AUTH probe @@cache/probe@@", "+OK")
-    assert (question, answer) == ("DEL holdfast:check\r\nQUIT", ":0")
+    assert (question, answer) == ("DEL holdfast:check\r\nEXISTS holdfast:leaving\r\nQUIT", ":0\r\n:0")
     files = [part for part in made.parts[Member("valkey", "a")] if isinstance(part, File)]
     acl = next(part.content for part in files if part.path.endswith("users.acl"))
     rights = next(line.split()[4:] for line in acl.splitlines() if line.startswith("user probe "))
-    assert rights == ["resetkeys", "resetchannels", "~holdfast:check", "-@all", "+ping", "+info", "+del"]
+    keys = ["~holdfast:check", "~holdfast:leaving"]
+    assert rights == ["resetkeys", "resetchannels", *keys, "-@all", "+ping", "+info", "+del", "+exists"]
 
 
 def test_nobody_enters_as_the_default_user_who_may_do_everything() -> None:
     # Valkey 8.1 plays transactions of its append-only file back as that user, and drops what that one may not do.
     accepted = dict.fromkeys(ACL_USERS, ">x")
     acl = render(
-        "holdfast.engines.cache.valkey", "users.acl.j2", accepted=accepted, check_key="k", has_plain_clients=False
+        "holdfast.engines.cache.valkey", "users.acl.j2", accepted=accepted, check_keys="k", has_plain_clients=False
     )
     assert acl.splitlines()[0] == "user default off ~* &* +@all"
 

@@ -7,7 +7,7 @@ from holdfast.engines.cache.valkey.inspection import inspections
 from holdfast.engines.cache.valkey.probes import irreplaceable_reason, probes, violations, watches
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, check, new_defaults, outage, weaknesses
 
-SWITCHOVER_COST = "for about a second, a request that uses it may fail, unless the edge can repeat it"
+SWITCHOVER_COST = "commands wait for about a second; open connections are closed, and most clients reconnect"
 
 component = Component(
     name="valkey",

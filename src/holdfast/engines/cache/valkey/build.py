@@ -13,6 +13,7 @@ from holdfast.core.contract.task import Task, until_role_left
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.tls_files import tls_files
 from holdfast.engines.cache.valkey.names import TOOL, CacheNames, names_of
+from holdfast.engines.cache.valkey.service.cache import LEAVING_KEY
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.engines.damaged_data import PROGRAM
 from holdfast.engines.memory_claims import memory_claims
@@ -48,7 +49,10 @@ def _cache_terms(spec: Spec, layer: Layer) -> CacheTerms:
     # nonexistent key. That changes nothing, but succeeds only on a primary that accepts writes. A replica refuses it,
     # and so does a primary that has lost all its replicas. After a refusal, QUIT ends the connection at once, so that
     # the check does not wait for its timeout.
-    checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
+    checks = (
+        (f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"),
+        (f"DEL {CHECK_KEY}\r\nEXISTS {LEAVING_KEY}\r\nQUIT", ":0\r\n:0"),
+    )
     has_plain_clients = _has_clients_without_tls(spec, layer)
     login = () if has_plain_clients else ("--tls", "--cacert", "{ca_file}", "--user", "{user}")
     return CacheTerms(
@@ -100,8 +104,8 @@ def switchover(context: Context, to_host: str) -> Task:
         context.member,
         (*names_of(context.layer).program("switchover"), *target),
         description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
-        reason="new writes pause until a replica has caught up and is promoted: nothing is lost",
-        interruption="writes wait for about half a second",
+        reason="new connections wait until a replica has caught up and is promoted: nothing is lost",
+        interruption="commands wait for about a second",
         pending=until_role_left(context.member, "primary"),
     )
 
@@ -185,7 +189,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
         min_replicas=min_replicas(context.layer),
         password={user: value_mark(names.secret(user)) for user in ACL_USERS},
         accepted=accepted_passwords,
-        check_key=CHECK_KEY,
+        check_keys=(CHECK_KEY, LEAVING_KEY),
         has_plain_clients=_has_clients_without_tls(context.spec, context.layer),
     )
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)

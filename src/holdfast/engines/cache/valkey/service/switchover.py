@@ -2,12 +2,14 @@
 
 import re
 import sys
+import time
+from contextlib import suppress
 from functools import partial
 
 from holdfast.host.errors import HostError
-from holdfast.host.waiting import wait_until
+from holdfast.host.waiting import holds_within, polls, wait_until
 
-from .cache import Cache, query_all, read_cache
+from .cache import LEAVING_KEY, Cache, query_all, read_cache
 
 POLL_S = 0.05
 # The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
@@ -15,6 +17,8 @@ ANSWER_TIMEOUT_S = 10.0
 # The sentinels promote the replica with the lowest priority number.
 PREFERRED_PRIORITY, DEFAULT_PRIORITY = "1", "100"
 MAX_PAUSE_MS = "5000"
+# The routers notice `LEAVING_KEY` within the first time, and close their sessions within the second.
+NOTICE_S, CLOSE_S = 0.6, 1.0
 
 
 def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
@@ -65,9 +69,11 @@ def switch_over(cache: Cache, target: str = "") -> None:
     target = target or max(offsets, key=lambda address: offsets[address])
     try:
         prefer_replica(cache, target)
+        send_clients_away(cache)
         promote(cache, target)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
+        readmit_clients(cache, target)
         reset_priority = ("CONFIG", "SET", "replica-priority", DEFAULT_PRIORITY)
         cache.ask(target, port, "operator", *reset_priority, timeout_s=ANSWER_TIMEOUT_S)
 
@@ -81,6 +87,28 @@ def switch_over(cache: Cache, target: str = "") -> None:
     )
 
 
+def send_clients_away(cache: Cache) -> None:
+    """Make the routers close their sessions and hold new ones, so that no write meets the pause and is then refused.
+
+    The key expires, so the clients return even if this program is killed.
+    """
+    ask = partial(cache.ask, cache.settings.local_address, cache.settings.port, "operator")
+    # A primary that is full or busy is switched over all the same.
+    with suppress(HostError):
+        ask("SET", LEAVING_KEY, "1", "PX", MAX_PAUSE_MS)
+        time.sleep(NOTICE_S)
+        holds_within(lambda: not re.search(r" user=(app|default) ", ask("CLIENT", "LIST")), CLOSE_S, POLL_S)
+
+
+def readmit_clients(cache: Cache, target: str) -> None:
+    """Let the routers use the primary again: ``target`` as soon as a replica follows it, or else this server."""
+    for _ in polls(int(MAX_PAUSE_MS) / 1000, POLL_S):
+        for address in (target, cache.settings.local_address):
+            with suppress(HostError):
+                cache.ask(address, cache.settings.port, "operator", "DEL", LEAVING_KEY)
+                return
+
+
 def promote(cache: Cache, target: str) -> None:
     """Promote a replica while writes are paused, after it has received all writes accepted before the pause.
 
@@ -89,7 +117,7 @@ def promote(cache: Cache, target: str) -> None:
     failure and promote again, which stalled writes for another 0.1 s.
     """
     own_address, port = cache.settings.local_address, cache.settings.port
-    cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", MAX_PAUSE_MS, "WRITE")
+    cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", MAX_PAUSE_MS, "WRITE", timeout_s=ANSWER_TIMEOUT_S)
     offset = int(
         wait_until("the primary's offset", lambda: cache.info(own_address).get("master_repl_offset"), 1, POLL_S)
     )

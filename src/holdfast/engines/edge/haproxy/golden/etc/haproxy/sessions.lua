@@ -13,6 +13,13 @@ core.register_action("wait_for_one", { "tcp-req" }, function(txn, farm)
   end
 end, 1)
 
+-- Many applications can do without their cache. So its sessions wait only in the first seconds without a primary.
+core.register_action("wait_for_successor", { "tcp-req" }, function(txn, farm)
+  while txn.f:nbsrv(farm) == 0 and core.backends[farm]:get_stats().lastchg < LIMIT_MS / 1000 do
+    core.msleep(5 * STEP_MS)
+  end
+end, 1)
+
 -- Close the sessions of a server that is down. `on-marked-down shutdown-sessions` would do it at once, but HAProxy
 -- 3.0.11 then misses those that are just being connected, and their clients wait for ever. After CONNECT_MS there are none.
 local CONNECT_MS = 300
