@@ -57,7 +57,7 @@ class FakeWire:
         """See `Wire.is_lost`."""
         return self.down
 
-    async def forward(self, port: int, address: str = "127.0.0.1") -> int:
+    async def forward(self, port: int, address: str = "127.0.0.1", local_port: int = 0) -> int:
         """Return the port of this computer that stands for it; see `Wire.forward`."""
         if self.down or port not in self.ports:
             raise WireError(f"{self.host}: cannot forward {address}:{port}")

@@ -198,13 +198,13 @@ class SshWire:
         """See `Wire.is_lost`."""
         return self._connection.is_closed()
 
-    async def forward(self, port: int, address: str = "127.0.0.1") -> int:
+    async def forward(self, port: int, address: str = "127.0.0.1", local_port: int = 0) -> int:
         """Return a local port that is forwarded to a port of the machine; see `Wire.forward`."""
         if self.is_lost():
             raise WireError(f"{self._host}: connection lost")
         listener_task = self._listener_tasks.get((address, port))
         if listener_task is None:
-            listener_task = asyncio.create_task(self._listen(port, address))
+            listener_task = asyncio.create_task(self._listen(port, address, local_port))
             self._listener_tasks[address, port] = listener_task
         try:
             # Several callers may await this task. It must keep running if one of them is cancelled.
@@ -212,8 +212,8 @@ class SshWire:
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: cannot forward its port {port}: {_describe_error(error)}") from error
 
-    async def _listen(self, port: int, address: str) -> asyncssh.SSHListener:
-        return await self._connection.forward_local_port("127.0.0.1", 0, address, port)
+    async def _listen(self, port: int, address: str, local_port: int) -> asyncssh.SSHListener:
+        return await self._connection.forward_local_port("127.0.0.1", local_port, address, port)
 
     async def close(self) -> None:
         """Close the connection, and every forwarded port with it."""

@@ -98,10 +98,11 @@ class Wire(Protocol):
         Raises WireError if the connection breaks or the command fails.
         """
 
-    async def forward(self, port: int, address: str = "127.0.0.1") -> int:
+    async def forward(self, port: int, address: str = "127.0.0.1", local_port: int = 0) -> int:
         """Return a local port that is forwarded to ``address`` and ``port``, as seen from the machine.
 
-        Repeated calls return the same port while the connection lasts. Raises WireError if the connection is lost.
+        That is ``local_port``, or by default any free one. Repeated calls return the same port while the connection
+        lasts. Raises WireError if the connection is lost.
         """
 
     def is_lost(self) -> bool:

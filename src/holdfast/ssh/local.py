@@ -58,7 +58,7 @@ class LocalWire:
         """Return False: there is no connection to lose."""
         return False
 
-    async def forward(self, port: int, address: str = "127.0.0.1") -> int:
+    async def forward(self, port: int, address: str = "127.0.0.1", local_port: int = 0) -> int:
         """Return ``port`` unchanged, since local ports need no forwarding; see `Wire.forward`."""
         if address != "127.0.0.1":
             raise WireError(f"this computer: {address} is not one of its own addresses")

@@ -24,12 +24,14 @@ from holdfast.features.show.output import history_lines
 from holdfast.features.show.topology.svg import topology_svg
 from holdfast.features.show.topology.text import topology_text
 from holdfast.host.files import write
+from holdfast.ssh.connection import WireError
 from holdfast.state import fetching
 from holdfast.state.authority import now
 from holdfast.state.history import RunSummary, past_runs, read_json
 
 NO_CONSOLE_MESSAGE = "this cluster has no console: add `metrics: {}` under `layers`, and apply"
 STDOUT = Path("-")
+RECONNECT_DELAY_S = 1.0
 
 
 def show_config(
@@ -60,12 +62,30 @@ def show_console(file: FileOption = CLUSTER_FILE) -> None:
 
 
 async def _open_console(cluster: Cluster, consoles: Mapping[str, WebConsole]) -> None:
-    """Forward a local port to the console of the first host that answers, and open it in the browser."""
-    async with connect_to_first(cluster, consoles) as (host, wire):
-        url = f"http://127.0.0.1:{await wire.forward(consoles[host].port)}/"
-        say(f"{url} is the console on {host}; press Ctrl-C to close it")
-        webbrowser.open(url)
-        await keep_open(wire)
+    """Forward a local port to the console of the first host that answers, and open it in the browser.
+
+    If the connection is lost, the port goes to the next host that answers, so that the open page keeps working.
+    """
+    hosts, port, reported_error = list(consoles), 0, ""
+    while True:
+        try:
+            async with connect_to_first(cluster, hosts) as (host, wire):
+                is_first_connection, reported_error = not port, ""
+                port = await wire.forward(consoles[host].port, local_port=port)
+                url = f"http://127.0.0.1:{port}/"
+                say(f"{url} is the console on {host}; press Ctrl-C to close it")
+                if is_first_connection:
+                    webbrowser.open(url)
+                hosts.remove(host)
+                hosts.append(host)
+                await keep_open(wire)
+        except (RunError, WireError) as error:
+            if not port:
+                raise
+            if str(error) != reported_error:
+                reported_error = str(error)
+                say(f"{error}; trying all hosts until one answers")
+        await asyncio.sleep(RECONNECT_DELAY_S)
 
 
 def show_history(
