@@ -33,6 +33,7 @@ def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) ->
     has_running_backup = bool(progress.get("slow"))
     facts = {"newest_backup": str(max(backup_times))} if backup_times and not has_running_backup else {}
     facts |= {f"restored of {name}": str(restored_at) for name, restored_at in progress.get("restored", {}).items()}
+    facts |= status.restore_test_fact(checks.items())
     if storages and report.get("changed"):
         facts["state"] = "not sent yet" if upload_problems else "sent"
     awaits_first_backup = has_files and not problems and not backup_times
