@@ -92,6 +92,15 @@ def test_the_host_that_runs_them_says_how_they_are() -> None:
     assert (cut.state, "was interrupted on b" in cut.warning) == (State.OK, True)
 
 
+def test_the_console_learns_of_each_worker_and_job() -> None:
+    running = {"began": "2026-12-24T03:00:01+00:00"}
+    jobs = {"new": {}, "long": running, "bad": running | {"ended": "x", "result": "cut off", "host": "b"}}
+    assert read_single_workers(told()).facts == {"worker import runs": "1", "job clean succeeded": "1798081201"}
+    assert read_single_workers(told(jobs=jobs, units=[])).facts.keys() == {"job long began", "job bad failed"}
+    stopped = read_worker_states(Output(0, "Id=app-worker-mail.service\nActiveState=failed\nSubState=failed\n"))
+    assert stopped.facts == {"worker mail runs": "0"}
+
+
 def test_a_worker_that_does_not_run_is_named() -> None:
     output = "Id=app-worker-mail.service\nActiveState=activating\nSubState=auto-restart\n"
     found = read_worker_states(Output(0, output))

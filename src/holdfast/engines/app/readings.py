@@ -117,7 +117,8 @@ def read_worker_states(output: Output) -> Reading:
         return Reading(State.UNKNOWN, reason=f"systemd does not answer: {output.stderr.strip()}")
     units = [_parse_properties(block) for block in output.stdout.split("\n\n")]
     problems = "; ".join(_stopped_workers(units))
-    return Reading(State.DEGRADED if problems else State.OK, reason=problems, restart_counts=_count_restarts(units))
+    state = State.DEGRADED if problems else State.OK
+    return Reading(state, reason=problems, facts=_work_facts(units, {}), restart_counts=_count_restarts(units))
 
 
 def _parse_properties(text: str) -> dict[str, str]:
@@ -171,7 +172,25 @@ def _read_lock_holder(status: Mapping[str, Any]) -> Reading:
     waits_s = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
     state = State.DEGRADED if problems else State.OK
     reading = Reading(state, role="workers", reason=problems, warnings=warnings, restart_waits_s=waits_s)
-    return replace(reading, restart_counts=_count_restarts(status["units"]))
+    facts = _work_facts(status["units"], status["jobs"])
+    return replace(reading, facts=facts, restart_counts=_count_restarts(status["units"]))
+
+
+def _work_facts(units: list[dict[str, str]], jobs: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """Return for the console whether each worker runs, and the outcome and the start of each job's last run."""
+    facts = {}
+    for unit in units:
+        if name := unit["Id"].removesuffix(".service").partition("-worker-")[2]:
+            facts[f"worker {name} runs"] = str(int(unit["ActiveState"] == "active"))
+    for name, run in jobs.items():
+        if run.get("began"):
+            outcome = "began" if not run.get("ended") else "failed" if _has_failed(run) else "succeeded"
+            facts[f"job {name} {outcome}"] = f"{datetime.fromisoformat(run['began']).timestamp():.0f}"
+    return facts
+
+
+def _has_failed(run: Mapping[str, Any]) -> bool:
+    return bool(run["result"] != "success" or run["status"] not in ("", "0"))
 
 
 def _count_restarts(units: list[dict[str, str]]) -> dict[str, int]:
@@ -197,7 +216,7 @@ def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarnin
         if consequence := _INTERRUPTION_SUFFIXES.get(last_run.get("result", "")):
             yield Code.JOB_INTERRUPTED, f"job {name} was interrupted on {last_run['host']}{consequence}"
             continue
-        if last_run.get("ended") and (last_run["result"] != "success" or last_run["status"] not in ("", "0")):
+        if last_run.get("ended") and _has_failed(last_run):
             failure = f"job {name} failed at {_format_time(last_run['began'])} on {last_run['host']}"
             yield Code.JOB_FAILED, f"{failure} (exit code {last_run['status']})"
         if (late_s := int(last_run.get("late_s", 0))) >= _LATE_S:
