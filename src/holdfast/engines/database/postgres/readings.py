@@ -119,7 +119,7 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
 def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: str, rebuild_command: str) -> str:
     """Return the remedy for the most important problem of a member; "" if there is none to suggest."""
     if status.get("pause"):
-        return f"holdfast host exec HOST -- {patronictl} resume, where HOST is any database host that is up"
+        return f"on that host, as root: {patronictl} resume"
     if details.get("is_corrupt"):
         return f"{rebuild_command} copies the data from a healthy member; if there is none, run holdfast restore"
     if status.get("pending_restart") or details.get("drift of unsafe"):
