@@ -54,7 +54,7 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
         "\n2 problems\n"
         "  ✖ host c   down      host unreachable: timed out\n"
         "  ▲ store@b  degraded  lags by 40 MB\n"
-        "  → host c: check its power and network (in the lab: holdfast lab power on c)\n"
+        "  → host c: check the power and the network of c; if lost for good: holdfast host replace c\n"
         "  → store@b: holdfast status --watch\n"
         "  → troubleshooting, step by step: holdfast runbook\n"
         "\n         a"

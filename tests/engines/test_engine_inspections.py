@@ -4,7 +4,7 @@ import json
 import os
 import re
 import time
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
@@ -12,9 +12,10 @@ import pytest
 from holdfast.core.contract.hooks.activity import redact_statement
 from holdfast.core.contract.hooks.inspection import Inspection, Observation, Strength
 from holdfast.core.registry import registry
-from holdfast.engines.database.mariadb.activity import LITERAL as MARIADB
-from holdfast.engines.database.postgres.activity import LITERAL as POSTGRES
+from holdfast.engines.database.mariadb.inspection import LITERAL as MARIADB
+from holdfast.engines.database.postgres.inspection import LITERAL as POSTGRES
 from holdfast.engines.files.gluster.service import inspection as gluster_inspection
+from holdfast.host.probe_runner import load_function
 from tests.support.layouts import context
 from tests.support.probing import collect
 from tests.support.project import ROOT
@@ -24,12 +25,16 @@ DATABASES = ("postgres", "galera")
 
 
 def inspection_of(engine: str) -> Inspection:
-    (inspection,) = registry()[engine].diagnostics.inspections(context(engine))
-    return inspection
+    return registry()[engine].diagnostics.inspections(context(engine))[0]
+
+
+def read(engine: str, answer: object, index: int = 0) -> Observation:
+    inspection = registry()[engine].diagnostics.inspections(context(engine))[index]
+    return load_function(asdict(inspection.read))(answer)
 
 
 def observe(engine: str, sample: str) -> Observation:
-    return inspection_of(engine).read(json.loads((SAMPLES / f"{engine}-{sample}.json").read_text()))
+    return read(engine, json.loads((SAMPLES / f"{engine}-{sample}.json").read_text()))
 
 
 @pytest.mark.parametrize("engine", [*DATABASES, "valkey"])
@@ -75,13 +80,13 @@ def test_a_fault_is_the_only_suspect_of_its_strength(
 def test_a_young_transaction_that_blocks_others_is_no_suspect(engine: str) -> None:
     answer = json.loads((SAMPLES / f"{engine}-row-lock.json").read_text())
     answer["stdout"] = re.sub(r'("(?:state|transaction)_s": )[\d.]+', r"\g<1>0.2", answer["stdout"])
-    assert inspection_of(engine).read(answer).suspects == ()
+    assert read(engine, answer).suspects == ()
 
 
 @pytest.mark.parametrize("engine", DATABASES)
 def test_a_database_that_does_not_answer_is_not_taken_for_an_idle_one(engine: str) -> None:
     with pytest.raises(ValueError, match="refused"):
-        inspection_of(engine).read({"exit_code": 2, "stdout": "", "stderr": "psql: error: Connection refused\n"})
+        read(engine, {"exit_code": 2, "stdout": "", "stderr": "psql: error: Connection refused\n"})
 
 
 @pytest.mark.parametrize(
@@ -113,7 +118,7 @@ def test_a_shared_folder_that_fails_is_a_suspect(tmp_path: Path) -> None:
 
     def inspect(folder: Path) -> Observation:
         options = {"mount_point": str(folder), "timeout_s": 20}
-        return inspection.read(collect(replace(inspection.collect, options=options)))
+        return read("gluster", collect(replace(inspection.collect, options=options)))
 
     assert "for a lookup" in inspect(tmp_path).figures[0]
     assert "fails: [Errno 2]" in inspect(tmp_path / "gone").suspects[0].summary
@@ -123,4 +128,34 @@ def test_a_shared_folder_that_hangs_is_a_suspect(tmp_path: Path, monkeypatch: py
     # The hang is only imitated. The collector's child process inherits this replacement.
     monkeypatch.setattr(os, "statvfs", lambda _: time.sleep(60))
     answer = gluster_inspection.collect(str(tmp_path), timeout_s=0.1)
-    assert "has not answered" in inspection_of("gluster").read(answer).suspects[0].summary
+    assert "has not answered" in read("gluster", answer).suspects[0].summary
+
+
+def observe_statements(engine, sample):
+    return read(engine, json.loads((SAMPLES / f"{engine}-statements-{sample}.json").read_text()), index=1)
+
+
+@pytest.mark.parametrize("engine", DATABASES)
+def test_a_statement_that_has_lost_its_index_is_named_without_its_values(engine):
+    assert observe_statements(engine, "healthy").suspects == ()
+    observation = observe_statements(engine, "index")
+    (suspect,) = observation.suspects
+    assert suspect.strength is Strength.SLOWING
+    assert re.search(r"(?i)index may be missing: select … from `?orders`? where `?customer`? = ", suspect.summary)
+    assert observation.statements[0].text in suspect.summary
+    assert not re.search("secret|example.org", repr(observation))
+
+
+def test_a_statement_that_only_waits_longer_is_weak_evidence():
+    rows = [
+        ["1", "app", "update t set a = 'secret'", calls, total_s, 4 * calls]
+        for calls, total_s in ((900, 1), (910, 9))
+    ]
+    answer = {"exit_code": 0, "stderr": "", "stdout": "".join(f"sample\n{json.dumps(row)}\n" for row in rows)}
+    (suspect,) = read("postgres", answer, index=1).suspects
+    assert (suspect.strength, suspect.summary.rpartition(": ")[2]) == (Strength.WEAK, "update t set a = ?")
+
+
+def test_a_server_without_totals_is_not_taken_for_a_fast_one():
+    with pytest.raises(ValueError, match="next restart"):
+        read("galera", {"exit_code": 0, "stdout": "0\n", "stderr": ""}, index=1)

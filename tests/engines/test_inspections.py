@@ -24,6 +24,7 @@ BUSY_HOST = {
     "segments": [500, 2],
     "round_trips_ms": {"b": 1, "c": 2},
     "loss_shares": {"b": 0.0, "c": 0.025},
+    "packet_bytes": {"b": [1500, 1500], "c": [0, 1500]},
     "silent_dns": [],
 }
 WORKER = {"name": "php-fpm", "state": "S", "cpu": 0.0, "wchan": "do_poll", "is_php_worker": True}
@@ -42,6 +43,8 @@ def test_a_host_that_is_only_busy_has_no_suspect() -> None:
         ({"top": dict.fromkeys(("cpu", "memory_mb", "disk_mb_per_s"), TOP_USER | {"amount": 1.8})}, "cron.service"),
         ({"round_trips_ms": {"b": 200, "c": 201}}, "200 ms to b"),
         ({"loss_shares": {"b": 0.25, "c": 0.3}}, "pings from a lose 25 % to b"),
+        ({"packet_bytes": {"b": [1300, 1500], "c": [1300, 1500]}}, "between a and b, c vanish, while those of 1300"),
+        ({"packet_bytes": {"b": [1500, 1500], "c": [1400, 1500]}}, "between a and c vanish"),
     ],
 )
 def test_a_host_names_what_is_short(change: dict[str, Any], expected: str) -> None:

@@ -106,7 +106,7 @@ def test_the_edge_refuses_uploads_to_folders_that_are_not_shared(site: LabCluste
             assert link.getresponse().status == 507
         assert ask(site, "/").body == b"home"
         assert order(site)
-        assert "it takes no uploads" in site.holdfast("status", expect=None).stdout
+        assert "takes no uploads" in site.holdfast("status", expect=None).stdout
     seconds_until(lambda: status() == 200)
 
 

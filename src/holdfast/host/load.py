@@ -35,6 +35,8 @@ class Connection(NamedTuple):
     - ``unanswered_s``: how long this host has been waiting for the peer to reply; 0 if it is not waiting.
     - ``unserved_s``: how long the peer has been waiting for this host's first response; 0 if it is not waiting.
     - ``round_trip_ms``: the smoothed round-trip time; None unless data was sent within `RECENT_SEND_MS`.
+    - ``segment_bytes``: the most data that TCP puts into one packet.
+    - ``silent_s``: the time since this host last sent data.
     """
 
     protocol: str
@@ -46,6 +48,8 @@ class Connection(NamedTuple):
     unanswered_s: float
     unserved_s: float
     round_trip_ms: float | None
+    segment_bytes: int
+    silent_s: float
 
 
 def read_processes() -> dict[int, Process]:
@@ -112,15 +116,16 @@ def read_connections(*arguments: str) -> list[Connection]:
     for line in read_stdout("ss", "-HOntui", "--cgroup", *arguments).splitlines():
         protocol, state, queued, _, local, peer = line.split()[:6]
         # ss omits a value that is 0.
-        values = dict(re.findall(r"\b(lastsnd|lastrcv|bytes_sent|bytes_received|rtt):(\d+)", line))
+        values = dict(re.findall(r"\b(lastsnd|lastrcv|bytes_sent|bytes_received|rtt|mss):(\d+)", line))
         since_send_ms, since_receive_ms = int(values.get("lastsnd", 0)), int(values.get("lastrcv", 0))
         is_unanswered = state == "ESTAB" and (since_send_ms < since_receive_ms or "bytes_received" not in values)
         is_unserved = state == "ESTAB" and "bytes_received" in values and "bytes_sent" not in values
         unanswered_s = since_send_ms / 1000 if is_unanswered else 0.0
         unserved_s = since_receive_ms / 1000 if is_unserved else 0.0
         round_trip_ms = int(values["rtt"]) if "rtt" in values and since_send_ms < RECENT_SEND_MS else None
-        unit = find_unit(line)
+        waits = (unanswered_s, unserved_s, round_trip_ms)
+        segment_bytes, silent_s = int(values.get("mss", 0)), since_send_ms / 1000
         connections.append(
-            Connection(protocol, state, int(queued), local, peer, unit, unanswered_s, unserved_s, round_trip_ms)
+            Connection(protocol, state, int(queued), local, peer, find_unit(line), *waits, segment_bytes, silent_s)
         )
     return connections

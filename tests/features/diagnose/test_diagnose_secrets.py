@@ -9,14 +9,15 @@ import pytest
 
 from holdfast.cli.options import Format
 from holdfast.core.cluster import Cluster
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
+from holdfast.core.contract.hooks.inspection import Observation, Stage, Strength, Suspect
 from holdfast.core.contract.hooks.log_templates import Severity, mask_values
 from holdfast.core.contract.hooks.logs import LogLine
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import Call, Reading, State
+from holdfast.core.contract.probes import Reading, State
+from holdfast.core.status.examination import Change, LogSummary
 from holdfast.core.status.status import derive_status
 from holdfast.features.diagnose import command
-from holdfast.features.diagnose.examination import Change, Examination, LogSummary
+from holdfast.features.diagnose.steps import begin_examination, list_scopes
 from holdfast.state.vault import Vault
 
 SPEC = """\
@@ -55,16 +56,16 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_a_current_problem(
     file: Path, output: Format, text: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async def examine(cluster: Cluster) -> Examination:
+    async def examine(cluster: Cluster):
         app, masked = Member("app", "a"), mask_values(text)
         readings = dict.fromkeys(cluster.design.members, Reading(State.OK))
         readings[app] = Reading(State.DOWN, reason=f"it crashes; its log says: {text}", has_cause=True)
-        inspection = Inspection(Stage.APPLICATION, Call("", {}), lambda _: Observation())
+        status = derive_status(cluster.design, readings)
         observation = Observation((), (Suspect(Strength.DECISIVE, masked, (masked,)),))
-        return replace(
-            Examination(derive_status(cluster.design, readings), 0),
-            observations=((app, inspection, observation),),
-            logs=(LogSummary("a", "app", "app.service", masked, Severity.ERROR, 40, 29, 1, 0, None, 3600),),
+        return status, replace(
+            begin_examination(list_scopes(cluster.design), status, 0),
+            observations=((app, Stage.APPLICATION, observation),),
+            logs=(LogSummary("a", "app", "app.service", masked, Severity.ERROR, 40, 29, 1, 0, None, 3600, 25),),
             changes=(Change("a", "app", "override", 30, masked),),
             gaps=(masked,),
         )

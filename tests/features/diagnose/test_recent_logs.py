@@ -3,7 +3,7 @@
 import time
 from pathlib import Path
 
-from holdfast.features.diagnose.service.recent_logs import survey_files
+from holdfast.core.service.recent_logs import survey_files
 
 
 def test_log_files_are_found_without_following_links(tmp_path: Path) -> None:

@@ -3,12 +3,13 @@
 A *member* is one component on one host. It *offers* services to other members, and *needs* services from them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Generic, Literal, TypeGuard, TypeVar
 
 from holdfast.config.spec import Host, Layer, Options, Spec
 from holdfast.core.contract.egress import EgressRules, UntrustedUser
+from holdfast.core.contract.hooks.inspection import Scope
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Probe
@@ -248,6 +249,7 @@ class Neighbour:
     - ``switchover``: the task that makes another member the leader; None if no other member could take over.
     - ``drain_host``: the commands to run before and after the host is patched; None if there are none.
     - ``application``: the name of the member's layer, if the member is an application.
+    - ``make_scope``: returns what a diagnosis examines. It is a function, because few designs need the result.
     """
 
     member: Member
@@ -258,4 +260,5 @@ class Neighbour:
     standby_roles: tuple[str, ...]
     switchover: Task | None
     drain_host: Drain | None
+    make_scope: Callable[[], Scope]
     application: str = ""

@@ -88,6 +88,7 @@ class Reading:
       Such failures do not block security updates.
     - ``has_cause``: whether ``reason`` begins with a cause that was found on the host, such as a stopped unit.
     - ``progress``: set while the member does work that takes longer with more data. Gates wait while it advances.
+    - ``units``: those of the probe that found the problem. Only their journals can explain it.
     """
 
     state: State
@@ -104,6 +105,7 @@ class Reading:
     progress: Progress | None = None
     has_cause: bool = False
     restart_counts: Mapping[str, int] = field(default_factory=dict)
+    units: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def gate_progress(self) -> Progress | None:
@@ -127,6 +129,11 @@ class Call:
 
     function: str
     options: Mapping[str, Any]
+
+
+def call_of(function: Callable[..., object], **options: object) -> Call:
+    """Return the `Call` of a module's function, such as a reader that a server has to find in a file."""
+    return Call(f"{function.__module__}:{function.__name__}", options)
 
 
 def command(*argv: str) -> Call:
@@ -215,13 +222,13 @@ def reading_of(probe: Probe, answer: Answer) -> Reading:
             return Reading(State.UNKNOWN, reason=f"{probe.name}: {answer['error']}")
         reason = f"{probe.name}: unreadable answer ({type(error).__name__}: {error})"
         return Reading(State.UNKNOWN, reason=reason, remedy=_OUTDATED_PROBE_REMEDY)
-    return _with_default_remedy(reading, probe.units)
+    return replace(_with_default_remedy(reading, probe.units), units=probe.units)
 
 
 def _timeout_reading(probe: Probe) -> Reading:
     """Return an UNKNOWN reading: a busy host times out too, so missing or partial output proves nothing."""
     reason = f"the probe '{probe.name}' timed out: the service hangs, or the host is too busy"
-    return Reading(State.UNKNOWN, reason=reason, remedy=_journal_hint(probe.units), timed_out=True)
+    return Reading(State.UNKNOWN, reason=reason, remedy=_journal_hint(probe.units), timed_out=True, units=probe.units)
 
 
 def _journal_hint(units: tuple[str, ...]) -> str:

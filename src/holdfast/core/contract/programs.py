@@ -20,8 +20,9 @@ from typing import Any
 
 from holdfast.catalog import COMPONENTS
 from holdfast.core.contract.context import Neighbour
+from holdfast.core.contract.hooks.inspection import SCOPES_FILE
 from holdfast.core.contract.parts import Effect, File, Program, escape_marks
-from holdfast.core.contract.probes import PROBES_FILE, Call, Probe
+from holdfast.core.contract.probes import PROBES_FILE, Probe, call_of
 from holdfast.core.contract.templates import MANAGED_HEADER
 
 LIBRARY = "/usr/local/lib/holdfast"
@@ -33,10 +34,11 @@ _SOURCE_ROOT = Path(__file__).parents[3]
 # The program consists of these modules and of their imports.
 _SERVER_MODULES = (
     "holdfast/host/*.py",
+    "holdfast/core/service/recent_*.py",
     *(
         f"{package.replace('.', '/')}/{files}"
         for package in COMPONENTS.values()
-        for files in ("service/*.py", "readings.py")
+        for files in ("service/*.py", "readings.py", "inspection.py")
     ),
 )
 _IMPORT = re.compile(r"\nfrom (holdfast[\w.]*|\.\w*) import (\([^)]*\)|.*)")
@@ -167,6 +169,12 @@ def probes_file(neighbours: Iterable[Neighbour]) -> File:
     return File(PROBES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600)
 
 
+def scopes_file(neighbours: Iterable[Neighbour]) -> File:
+    """Return the file with which a host examines itself; see `core/status/causes.py`."""
+    lines = ",\n".join(json.dumps(asdict(neighbour.make_scope()), ensure_ascii=False) for neighbour in neighbours)
+    return File(SCOPES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600)
+
+
 def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
     """Return a probe as JSON data. Its reader is stored as a `Call`, like its collector."""
     read, options = (probe.read.func, probe.read.keywords) if isinstance(probe.read, partial) else (probe.read, {})
@@ -178,5 +186,5 @@ def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
         "collect": asdict(probe.collect),
         "timeout_s": probe.timeout_s,
         "units": probe.units,
-        "read": asdict(Call(f"{read.__module__}:{read.__name__}", options)),
+        "read": asdict(call_of(read, **options)),
     }

@@ -41,6 +41,7 @@ class Code(Enum):
     INSTANCE_MOVED = "an application with `single: true` kept exiting on this host, and has moved to another"
     SQLITE_ON_SHARED_VOLUME = "an application keeps an SQLite database in a shared folder"
     WORK_KILLED = "a request, worker or job of an application was killed before it had finished"
+    WORKERS_STALLED = "an application's workers run, but make no progress"
     JOB_FAILED = "the last run of a scheduled job failed"
     JOB_INTERRUPTED = "the last run of a scheduled job was interrupted"
     JOB_OVERRAN = "a scheduled job was still running when it was due again"
@@ -105,6 +106,9 @@ DATA_AT_RISK_CODES = frozenset(
         Code.TABLE_NOT_REPLICATED,
     }
 )
+
+# All warnings with which the status is not healthy.
+DEGRADING_CODES = DATA_AT_RISK_CODES | {Code.WORKERS_STALLED}
 
 # One warning: its code, and a sentence for a person.
 CodedWarning = tuple[Code, str]

@@ -8,7 +8,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields, is_dataclass, replace
 from enum import Enum
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from hashlib import sha256
 from types import MappingProxyType
 from typing import Any, TypeVar, TypeVarTuple
@@ -44,6 +44,7 @@ from holdfast.core.contract.parts import (
 )
 from holdfast.core.design import bind
 from holdfast.core.design.egress import egress_rules
+from holdfast.core.design.scopes import make_scope
 from holdfast.core.registry import registry
 from holdfast.state.rotation import new_value_name, old_value_name
 
@@ -329,6 +330,7 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
         standby_roles=leading.standby_roles,
         switchover=leading.switchover(context, "") if leading.switchover and len(context.peers) > 1 else None,
         drain_host=engine.drain_host(context),
+        make_scope=partial(make_scope, engine, context, parts),
         application=context.layer.name if engine.kind == "app" else "",
     )
 

@@ -70,7 +70,8 @@ def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal:
 
 def _severity(line: JournalLine) -> int:
     """Return the severity of a line. A line that explains no failure is `_IRRELEVANT`."""
-    if is_noise(line) or _ENGINE_ROUTINE.search(line.text):
+    # A traceback quotes source code with this indentation, and that code often has words such as "error".
+    if is_noise(line) or line.text.startswith("    ") or _ENGINE_ROUTINE.search(line.text):
         return _IRRELEVANT
     if FATAL_WORDS.search(line.text):
         return _FATAL

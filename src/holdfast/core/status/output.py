@@ -17,6 +17,13 @@ from holdfast.core.contract.hooks.modes import MODE_FACT_PREFIX, Mode
 from holdfast.core.contract.hooks.traffic import Traffic, Trouble
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import APPLY_REMEDY, IMAGE_BASE_FACT, Reading, State
+from holdfast.core.status.remedies import (
+    REASON_CODES,
+    advise_on_silent_hosts,
+    advise_on_warning,
+    has_lost_majority,
+    name_host,
+)
 from holdfast.core.status.status import HEALTHY, Status
 
 NOT_AVAILABLE = "not available here"
@@ -171,15 +178,37 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
         subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)
     ]
     if unreachable_hosts:
+        other_hosts = by_host.keys() - unreachable_hosts
+        advice = advise_on_silent_hosts(unreachable_hosts, other_hosts, status.term is not None)
         # A remedy that recommends `holdfast apply` gets a --without option for each unreachable host.
-        # A problem without a known remedy is probably caused by an unreachable host, and will end with the failover.
-        # So the operator is only told to watch the status.
         apply_command = " --without ".join((APPLY_REMEDY, *unreachable_hosts))
-        all_problems = [
-            replace(problem, remedy=problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND)
-            for problem in all_problems
-        ]
+
+        def adapt_remedy(problem: Problem) -> str:
+            if problem.subject.startswith(_HOST_PREFIX):
+                return advice
+            if has_lost_majority(unreachable_hosts, other_hosts):
+                return ""
+            # A problem without a known remedy is probably caused by the lost host, and will end with the failover.
+            return problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND
+
+        all_problems = [replace(problem, remedy=adapt_remedy(problem)) for problem in all_problems]
+    all_problems += _list_degrading_warnings(status)
+    if not all_problems and status.vip and not status.vip_holder:
+        remedy = "holdfast logs --app keepalived --since 15m"
+        all_problems.append(Problem(status.vip, State.DEGRADED, "no host holds this floating address", remedy))
     return tuple(sorted(all_problems, key=lambda problem: urgency_key(problem.state), reverse=True))
+
+
+def _list_degrading_warnings(status: Status) -> Iterator[Problem]:
+    """Yield a problem for each warning that lowers the cluster's health, although its members serve."""
+    names_by_warning = group_by_key(
+        ((code, clean(text)), member.name)
+        for member, reading in status.members
+        for code, text in reading.warnings.items()
+        if code in REASON_CODES
+    )
+    for (code, text), names in names_by_warning.items():
+        yield Problem(format_list(names, limit=2), State.DEGRADED, text, advise_on_warning(code))
 
 
 def _problems_on(host: str, readings: Mapping[Member, Reading]) -> Iterable[Problem]:
@@ -190,11 +219,10 @@ def _problems_on(host: str, readings: Mapping[Member, Reading]) -> Iterable[Prob
     """
     readings_by_subject = {member.name: reading for member, reading in readings.items()}
     if len(readings) > 1 and len({(reading.state, reading.reason) for reading in readings.values()}) == 1:
-        remedy = f"check its power and network (in the lab: holdfast lab power on {host})"
-        readings_by_subject = {_HOST_PREFIX + host: replace(next(iter(readings.values())), remedy=remedy)}
+        readings_by_subject = {_HOST_PREFIX + host: next(iter(readings.values()))}
     for subject, reading in readings_by_subject.items():
         if reading.state is not State.OK:
-            remedy = _WATCH_COMMAND if reading.state is State.STARTING else clean(reading.remedy)
+            remedy = _WATCH_COMMAND if reading.state is State.STARTING else clean(name_host(reading.remedy, host))
             yield Problem(subject, reading.state, clean(reading.reason), remedy)
 
 
@@ -212,9 +240,12 @@ def mode_lines(status: Status) -> Iterable[Line]:
 
 
 def _warning_lines(status: Status) -> Iterable[Line]:
-    warnings = group_by_key(
-        (clean(reading.warning), member.name) for member, reading in status.members if reading.warning
+    # The other warnings are among the problems.
+    texts = (
+        (member, "; ".join(text for code, text in reading.warnings.items() if code not in REASON_CODES))
+        for member, reading in status.members
     )
+    warnings = group_by_key((clean(text), member.name) for member, text in texts if text)
     if warnings:
         yield BLANK
     for warning, names in warnings.items():

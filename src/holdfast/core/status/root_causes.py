@@ -22,7 +22,7 @@ from holdfast.core.design.design import Design
 from holdfast.core.fleet import Fleet, probes_of, run_on_hosts
 from holdfast.core.manifest import serialize_for_look
 from holdfast.core.service.requests import EVIDENCE, LOOK, EvidenceRequest, LookRequest
-from holdfast.core.status.log_excerpts import RECENT_S, JournalLine, failure_reason, was_stopped
+from holdfast.core.status.log_excerpts import JournalLine, failure_reason, was_stopped
 from holdfast.core.status.status import with_warning
 from holdfast.ssh.connection import Wire
 
@@ -36,6 +36,9 @@ _UNIT_RESULT_TEXTS = {
     "timeout": "did not start in time",
     "watchdog": "hung",
 }
+_KILL_RESULTS = ("oom-kill", "signal", "watchdog")
+# A running service is checked every few seconds, so an error that still matters was logged within this time.
+_ONGOING_S = 60.0
 # The weights of causes. A bad disk explains a missing file, that explains a failed unit, and that a closed port.
 _DISK, _CHANGE, _UNIT, _CONNECTION = DECISIVE + 2, DECISIVE + 1, DECISIVE, SICK_SERVICE
 _DISK_FULL_REMEDY = (
@@ -101,7 +104,7 @@ async def with_root_causes(
             look_answer, evidence = answers[member.host]
             causes = causes_of(design, member, look_answer, evidence)
             causes += find_connection_causes(design, member, blocked_connections, readings)
-            log_reason = find_logged_reason(design, member, evidence, readings[member].state)
+            log_reason = find_logged_reason(design, member, evidence, readings[member])
             explained_readings[member] = prepend_causes(readings[member], causes, log_reason)
     return _add_port_warnings(design, explained_readings, blocked_connections)
 
@@ -180,7 +183,7 @@ def unit_cause(host: str, name: str, properties: Mapping[str, Any], journal: tup
     if properties.get("LoadState") == "masked" or properties.get("UnitFileState", "").startswith("masked"):
         return _lead(_UNIT, f"{name} is masked, so nothing starts it", f"{_APPLY_COMMAND} unmasks and starts it")
     if properties.get("LoadState") == "not-found":
-        return _lead(_UNIT, f"{name} no longer exists", _APPLY_COMMAND)
+        return _lead(_UNIT, f"{name} is not installed", _APPLY_COMMAND)
     if state == "inactive":
         timestamp = properties.get("InactiveEnterTimestamp", "").removeprefix("@")
         time_suffix = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
@@ -201,15 +204,29 @@ def _journal_of(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
     return tuple(JournalLine(**entry) for entry in evidence["journals"].get(unit, ()))
 
 
-def find_logged_reason(design: Design, member: Member, evidence: Data, state: State = State.DOWN) -> str:
-    """Return the latest failure reason from a member's own journal; "" if there is none."""
-    names = units_of(design, member)
-    journal = [line for name in names for line in _journal_of(evidence, name)]
-    is_running = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
-    # A running service has recovered from its old errors, so only recent lines count. If the service runs but is
-    # degraded, only fatal errors count, because its other errors may be about its peers.
-    since_s = evidence["now_s"] - RECENT_S if is_running else 0.0
-    return failure_reason(journal, since_s, only_fatal=is_running and state is State.DEGRADED)
+def find_logged_reason(design: Design, member: Member, evidence: Data, reading: Reading | None = None) -> str:
+    """Return the reason for a member's problem from the journals of the units that have it; "" if there is none."""
+    units = {name: evidence["units"].get(name, {}) for name in units_of(design, member)}
+    journals = {name: _journal_of(evidence, name) for name in units}
+    if faulty := [name for name in units if unit_cause(member.host, name, units[name], journals[name])]:
+        # A service that somebody else has stopped says nothing about that, whatever errors it had logged before.
+        exited = [name for name in faulty if not _was_ended_from_outside(units[name], journals[name])]
+        was_killed = all(units[name].get("Result") in _KILL_RESULTS for name in exited)
+        return failure_reason([line for name in exited for line in journals[name]], only_fatal=was_killed)
+    names = (reading.units if reading else ()) or tuple(units)
+    # A running service has recovered from its old errors, so only recent lines count. If it is only degraded, or
+    # hangs, only fatal errors count, because its other errors may be about its peers, or about single requests.
+    is_running = all(units[name].get("ActiveState") == "active" for name in names)
+    since_s = evidence["now_s"] - _ONGOING_S if is_running else 0.0
+    only_fatal = is_running and reading is not None and reading.state is not State.DOWN
+    return failure_reason([line for name in names for line in journals[name]], since_s, only_fatal)
+
+
+def _was_ended_from_outside(properties: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> bool:
+    is_stopped = properties.get("ActiveState") == "inactive" and was_stopped(journal)
+    return bool(
+        is_stopped or properties.get("is_suspended") or properties.get("LoadState") in ("masked", "not-found")
+    )
 
 
 def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File | Package | Program | User]:

@@ -14,6 +14,7 @@ from holdfast.core.contract.probes import Call
 from holdfast.core.design.design import Design
 from holdfast.core.fleet import Fleet, run_on_hosts
 from holdfast.core.service.requests import OBSERVE, ObserveRequest
+from holdfast.core.status.examination import describe_failure
 from holdfast.core.status.status import Status, with_traffic
 from holdfast.core.status.traffic_analysis import assess_traffic
 from holdfast.ssh.connection import Wire
@@ -97,8 +98,7 @@ async def run_collectors(
     gaps += [f"host {host} ({reason[-80:]})" for host, reason in failures.items()]
     for host, host_answers in answers.items():
         for key, answer in tuple(host_answers.items()):
-            if len(answer) == 1 and answer.keys() & {"error", "exception", "exit_code"}:
-                reason = answer.get("error") or answer.get("exception") or "timed out"
-                gaps.append(f"{key.split()[0]} on {host} ({str(reason)[:60]})")
+            if reason := describe_failure(answer):
+                gaps.append(f"{key.split()[0]} on {host} ({reason})")
                 del host_answers[key]
     return answers, gaps

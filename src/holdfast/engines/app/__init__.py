@@ -6,10 +6,9 @@ from holdfast.engines.app.build import build, declare, wrap_command, wrap_host_c
 from holdfast.engines.app.check import check
 from holdfast.engines.app.environment import check_references
 from holdfast.engines.app.faults import faults
-from holdfast.engines.app.inspection import inspections, log_files
 from holdfast.engines.app.php import purge_cache_command
 from holdfast.engines.app.private_folders import new_defaults
-from holdfast.engines.app.probes import probes
+from holdfast.engines.app.probes import inspections, log_files, probes
 from holdfast.engines.app.readings import INSTANCE_ROLE
 from holdfast.engines.app.recipes import recipe
 from holdfast.engines.app.refusals import refusals

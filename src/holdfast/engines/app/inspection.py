@@ -5,15 +5,11 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from functools import partial
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
+from holdfast.core.contract.hooks.inspection import Observation, Stage, Strength, Suspect
 from holdfast.core.contract.hooks.log_templates import mask_values
-from holdfast.core.contract.probes import Answer, Call
-from holdfast.engines.app.php import SOCKET_DIR
-from holdfast.engines.app.spec import AppOptions, app_data_dir, app_unit, port_of, web_unit
+from holdfast.core.contract.probes import Answer
 
 # A remote server that has not answered for this long counts as delaying a request.
 UNANSWERED_S = 1.0
@@ -32,29 +28,6 @@ _WAIT_DESCRIPTIONS = {
     "do_wait": "wait for a program that they started",
     "pipe_": "wait for a program that they started",
 }
-
-
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of the application's web server, whatever its runtime."""
-    layer = context.layer
-    options = {
-        "units": sorted({app_unit(layer), web_unit(layer)}),
-        "port": port_of(layer),
-        "php_socket": f"{SOCKET_DIR}/php.sock" if AppOptions.of(layer).php else "",
-    }
-    services = {
-        f"{address}:{port}": binding.offer.layer or binding.need.layer or binding.offer.kind
-        for binding in context.bindings
-        for address in ("127.0.0.1", binding.host.address)
-        for port in binding.offer.ports
-    }
-    read = partial(read_application, application=layer.name, host=context.host.name, services=services)
-    return (Inspection(Stage.APPLICATION, Call(f"{__package__}.service.inspection:collect", options), read),)
-
-
-def log_files(context: Context) -> tuple[str, ...]:
-    """Return glob patterns for the log files that frameworks write in the application's data folder."""
-    return tuple(f"{app_data_dir(context.layer)}/{'*/' * depth}*[._]log" for depth in range(4))
 
 
 def read_application(answer: Answer, application: str, host: str, services: Mapping[str, str]) -> Observation:

@@ -5,17 +5,21 @@ from functools import partial
 
 from holdfast.config.spec import Layer
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.inspection import Inspection, Stage
 from holdfast.core.contract.hooks.site_state import IN_CHARGE
 from holdfast.core.contract.probes import (
     LOCAL_REQUEST_TIMEOUT_S,
     Call,
     Probe,
     Reading,
+    call_of,
     command,
     host_state,
     http_request,
 )
 from holdfast.core.contract.services import ANY_ANSWER_PATH, TCP_HEALTH
+from holdfast.engines.app.inspection import read_application
+from holdfast.engines.app.php import SOCKET_DIR
 from holdfast.engines.app.readings import (
     read_connection,
     read_health,
@@ -31,6 +35,7 @@ from holdfast.engines.app.shared_folders import sqlite_report
 from holdfast.engines.app.spec import (
     DEFAULT_HEALTH_PATH,
     AppOptions,
+    app_data_dir,
     app_unit,
     current_release,
     health_check_host,
@@ -123,3 +128,26 @@ def _worker_probes(layer: Layer) -> Iterator[Probe]:
     if AppOptions.of(layer).needs_dcs:
         status_command = command(*guard_command(layer), "status")
         yield Probe("single", status_command, read_single_workers, units=(guard_unit_name(layer),))
+
+
+def inspections(context: Context) -> tuple[Inspection, ...]:
+    """Return the inspection of the application's web server, whatever its runtime."""
+    layer = context.layer
+    options = {
+        "units": sorted({app_unit(layer), web_unit(layer)}),
+        "port": port_of(layer),
+        "php_socket": f"{SOCKET_DIR}/php.sock" if AppOptions.of(layer).php else "",
+    }
+    services = {
+        f"{address}:{port}": binding.offer.layer or binding.need.layer or binding.offer.kind
+        for binding in context.bindings
+        for address in ("127.0.0.1", binding.host.address)
+        for port in binding.offer.ports
+    }
+    read = call_of(read_application, application=layer.name, host=context.host.name, services=services)
+    return (Inspection(Stage.APPLICATION, Call(f"{__package__}.service.inspection:collect", options), read),)
+
+
+def log_files(context: Context) -> tuple[str, ...]:
+    """Return glob patterns for the log files that frameworks write in the application's data folder."""
+    return tuple(f"{app_data_dir(context.layer)}/{'*/' * depth}*[._]log" for depth in range(4))

@@ -41,6 +41,14 @@ _TABLE_NAME = re.compile(r"\b(?:FROM|JOIN)\s+([\w.\"`]+)(?![\w.(\"`])", re.IGNOR
 Rows = Mapping[str, list[Any]]
 
 
+def make_inspection(argv: Sequence[str], script: str, read: Call, limit_s: float = SCRIPT_TIMEOUT_S) -> Inspection:
+    """Return the inspection that feeds ``script`` to the client ``argv``."""
+    # timeout(1) keeps the partial output, which is still useful if an overloaded server cannot finish in time.
+    limited_argv = ("timeout", "--foreground", "--preserve-status", str(limit_s), *argv)
+    collector = Call("holdfast.host.collectors:run_command", {"argv": limited_argv, "stdin_data": script})
+    return Inspection(Stage.DATABASE, collector, read, timeout_s=limit_s + 2)
+
+
 @dataclass(frozen=True, slots=True)
 class Session:
     """A session at one moment.
@@ -118,13 +126,6 @@ class DatabaseInspector:
     describe_wait: Callable[[str], str]
     replication_wait: str
     named_lock_wait: str
-
-    def make_inspection(self, argv: Sequence[str], script: str) -> Inspection:
-        """Return the inspection that feeds ``script`` to the client ``argv``."""
-        # timeout(1) keeps the partial output, which is still useful if an overloaded server cannot finish in time.
-        limited_argv = ("timeout", "--foreground", "--preserve-status", str(SCRIPT_TIMEOUT_S), *argv)
-        collector = Call("holdfast.host.collectors:run_command", {"argv": limited_argv, "stdin_data": script})
-        return Inspection(Stage.DATABASE, collector, self.read, timeout_s=SCRIPT_TIMEOUT_S + 2)
 
     def read(self, answer: Answer) -> Observation:
         """Interpret the client's output. Raises ValueError if it has no sample."""

@@ -1,7 +1,7 @@
 """The ``diagnose`` command: explain a current problem or a past outage."""
 
 import asyncio
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from typing import Annotated
 
@@ -12,11 +12,12 @@ from holdfast.core.cluster import Cluster
 from holdfast.core.contract.hooks.limits import list_limits
 from holdfast.core.contract.hooks.logs import LogQuery
 from holdfast.core.opening import CLUSTER_FILE, open_cluster
-from holdfast.features.diagnose.examination import examine, mask_examination
-from holdfast.features.diagnose.leads import weigh_leads
+from holdfast.core.status.examination import mask_examination
+from holdfast.core.status.leads import weigh_leads
 from holdfast.features.diagnose.outage import diagnose as diagnose_outage
 from holdfast.features.diagnose.outage import mask_verdict
-from holdfast.features.diagnose.output import examination_lines, outage_lines
+from holdfast.features.diagnose.output import examination_lines, list_top_statements, outage_lines
+from holdfast.features.diagnose.steps import examine
 from holdfast.features.logs.steps import search_logs
 
 # With --at TIME, the search covers TIME - WINDOW_BEFORE to TIME + WINDOW_AFTER.
@@ -40,14 +41,20 @@ def diagnose(
     if at:
         _explain_past_outage(cluster, parse_time("--at", at, datetime.now().astimezone()), output)
         return
-    examination = mask_examination(asyncio.run(examine(cluster)), cluster.vault.secret_names())
+    status, examination = asyncio.run(examine(cluster))
+    examination = mask_examination(examination, cluster.vault.secret_names())
+    status = replace(status, members=tuple((dict(status.members) | dict(examination.members)).items()))
     # A lead is a possible cause. The verdict names the most likely one, and lists the others.
-    verdict = weigh_leads(cluster.design, examination)
-    host_facts = ((member.host, reading.facts) for member, reading in examination.status.members)
+    verdict = weigh_leads(examination)
+    host_facts = ((member.host, reading.facts) for member, reading in status.members)
     data = {
-        "now": examination.status.as_json(),
+        "now": status.as_json(),
         "cause": verdict.cause.as_json() if verdict.cause else None,
+        "release": verdict.release.as_json() if verdict.release else None,
         "leads": [lead.as_json() for lead in verdict.others],
+        "statements": [
+            {"member": member.name, **asdict(totals)} for member, totals in list_top_statements(examination)
+        ],
         "figures": [
             {"member": member.name, "figures": list(observation.figures)}
             for member, _, observation in examination.observations
@@ -55,7 +62,7 @@ def diagnose(
         "limits": [asdict(limit) for limit in list_limits(host_facts)],
         "not_measured": list(examination.gaps),
     }
-    emit(output, data, examination_lines(examination, verdict))
+    emit(output, data, examination_lines(status, examination, verdict))
 
 
 def _explain_past_outage(cluster: Cluster, moment: datetime, output: Format) -> None:

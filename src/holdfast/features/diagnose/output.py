@@ -13,10 +13,12 @@ from holdfast.cli.page import BLANK, Line, as_page, columns, make_line, remedy_l
 from holdfast.common.grouping import group_by_key
 from holdfast.common.text import clean, counted, format_list, unique
 from holdfast.core.contract.hooks.diagnosis import SICK_SERVICE, Lead, Verdict
+from holdfast.core.contract.hooks.inspection import Stage, StatementTotals
 from holdfast.core.contract.hooks.limits import list_limits
+from holdfast.core.contract.member import Member
+from holdfast.core.status.examination import Examination
 from holdfast.core.status.output import format_past_time, headline, mode_lines, traffic_lines
-from holdfast.core.status.status import HEALTHY
-from holdfast.features.diagnose.examination import Examination
+from holdfast.core.status.status import HEALTHY, Status
 
 WIDTH = 120
 # The widths that are reserved for a line's indentation, and for the column of component names.
@@ -34,16 +36,15 @@ _OUTAGE_SECTIONS = {
     "noticed": "What customers noticed",
 }
 MAX_EVIDENCE_LENGTH = 200
-MAX_WARNINGS, MAX_LIMITS = 2, 5
+MAX_WARNINGS, MAX_LIMITS, MAX_STATEMENTS = 2, 5, 3
 _MAX_EVIDENCE_ITEMS = 3
 # This many leads at the top of a section are shown in more detail than the others.
 _DETAILED_LEADS = 2
 
 
 @as_page
-def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
+def examination_lines(status: Status, examination: Examination, verdict: Verdict) -> Iterator[Line]:
     """Render the diagnosis. Text that came from servers is stripped of control characters, and shortened."""
-    status = examination.status
     has_trouble = any(application.shared_troubles for application in status.traffic)
     yield headline(status)
     yield from traffic_lines(status.traffic, with_details=True)
@@ -56,13 +57,24 @@ def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Li
     elif any(application.has_dropped for application in status.traffic) and not any(mode_lines(status)):
         yield make_line(("Far fewer requests are answered than before", "bold"))
         yield remedy_line("if that is unexpected, check DNS, the certificate and the firewall: holdfast runbook")
-    elif verdict.others:
-        yield make_line(("The requests and the members' health look normal, but see the findings below", "bold"))
     else:
-        yield make_line(("No problem was found", "bold"), ". For a past outage: holdfast diagnose --at TIME")
+        title = "Nothing is failing, but see the findings below" if verdict.others else "No problem was found"
+        yield make_line((title, "bold"), ". For a past outage: holdfast diagnose --at TIME")
+    if not verdict.cause:
+        yield make_line((_describe_scope(examination), "dim"), indent=2, hang=2)
+    if release := verdict.release:
+        moment = format_past_time(examination.now_s, release.age_s or 0)
+        yield make_line(("Before the trouble", "bold"), f", at {moment}: {clean(release.summary)}", hang=2)
+        yield remedy_line(f"if it is to blame: {release.next_command}")
     for title, kinds, limit in _SECTIONS:
         yield from _section_lines(title, verdict.of_kind(*kinds), limit, examination.now_s)
-    warnings = unique(clean(text) for _, reading in status.members for text in reading.warnings.values())
+    hosts_by_warning = group_by_key(
+        ((member.component, clean(text)), member.host)
+        for member, reading in status.members
+        for text in reading.warnings.values()
+        if not (verdict.cause and text in verdict.cause.summary)
+    )
+    warnings = [f"{name} on {format_list(hosts)}: {text}" for (name, text), hosts in hosts_by_warning.items()]
     for warning in warnings[:MAX_WARNINGS]:
         yield make_line(("! ", "yellow"), _truncate(warning), hang=2)
     if hidden_count := len(warnings[MAX_WARNINGS:]):
@@ -70,12 +82,42 @@ def examination_lines(examination: Examination, verdict: Verdict) -> Iterator[Li
     if examination.gaps:
         yield make_line(("Not measured: ", "bold"), _truncate(format_list(examination.gaps, limit=3)), hang=2)
     yield from _measurement_lines(examination, verdict)
+    yield from _statement_lines(examination, verdict)
     limits = list_limits((member.host, reading.facts) for member, reading in status.members)
     # List the resource limits that are closest to being reached. While requests are failing or slow, the screen has
     # no space for this list; a limit that is almost reached still appears as a warning.
     if limits and not has_trouble:
         yield make_line(("Resources closest to their limits", "bold"))
         yield from (make_line(clean(limit.describe()), indent=2) for limit in limits[:MAX_LIMITS])
+
+
+def _describe_scope(examination: Examination) -> str:
+    """Say what was examined, and what cannot be: a finding of nothing is worth only as much as the search."""
+    applications = [application.application for application in examination.traffic if application.rate]
+    requests = f"the recent requests of {format_list(applications)}" if applications else "no requests, as none came"
+    inspected = unique(member.component for member, _, _ in examination.observations)
+    log_hosts = counted(len({member.host for member, _ in examination.members}), "host")
+    return (
+        f"Examined: {requests}; the health of {counted(len(examination.members), 'member')}; the load of "
+        f"{format_list(inspected) or 'nothing'}; the logs and changes of {log_hosts}. "
+        "Not examined: what pages show, public DNS, and the way from visitors to the cluster."
+    )
+
+
+def list_top_statements(examination: Examination) -> list[tuple[Member, StatementTotals]]:
+    """Return the statements of all database servers, the one with the most total time first."""
+    statements = [(member, totals) for member, _, found in examination.observations for totals in found.statements]
+    return sorted(statements, key=lambda statement: -statement[1].total_s)
+
+
+def _statement_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
+    """Yield the top statements, unless the cause is known to lie elsewhere."""
+    statements = [each for each in list_top_statements(examination) if each[0].component in verdict.components]
+    if statements and not (verdict.cause and verdict.cause.stage is not Stage.DATABASE):
+        yield make_line(("Statements with the most total time", "bold"), (" (more with -o json)", "dim"))
+        for member, totals in statements[:MAX_STATEMENTS]:
+            text = f"{totals.total_s:.1f} s in {totals.calls} calls on {member.host}: {totals.text}"
+            yield make_line(_truncate(text), indent=2)
 
 
 def _cause_lines(cause: Lead, has_trouble: bool, now_s: float) -> Iterator[Line]:
@@ -127,8 +169,8 @@ def _describe_lead(lead: Lead, now_s: float) -> str:
 def _measurement_lines(examination: Examination, verdict: Verdict) -> Iterator[Line]:
     """Yield a line of measurements for each component that the affected requests pass through, in that order."""
     figures = group_by_key(
-        ((inspection.stage, member.component), f"{member.host}: {', '.join(observation.figures)}")
-        for member, inspection, observation in examination.observations
+        ((stage, member.component), f"{member.host}: {', '.join(observation.figures)}")
+        for member, stage, observation in examination.observations
         if observation.figures and member.component in verdict.components
     )
     if figures:

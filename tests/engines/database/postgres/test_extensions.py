@@ -70,7 +70,7 @@ def test_every_member_has_the_packages_and_creates_extensions_after_its_database
         ]
         places = {each["name"]: each["databases"] for each in content(parts, "/extensions.json")}
         assert places == {"vector": ["app"], "pg_trgm": ["app"], "pg_cron": ["jobs"]}
-        assert content(parts, "/restart.json")["postgresql"]["parameters"][PRELOAD] == "pg_cron"
+        assert content(parts, "/restart.json")["postgresql"]["parameters"][PRELOAD] == "pg_cron,pg_stat_statements"
 
 
 @pytest.mark.parametrize(

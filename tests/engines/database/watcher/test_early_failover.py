@@ -48,7 +48,7 @@ def test_two_hosts_are_watched_but_promised_no_early_failover() -> None:
 def test_an_older_cluster_is_told_that_two_hosts_are_watched(options: str, is_new: bool) -> None:
     spec = design("abc", options, "durability: availability").spec
     old_lines = [default.old_line for default in new_defaults(spec, spec.layers["database"])]
-    assert old_lines == ([f"layers.database.{OFF}"] if is_new else [])
+    assert [line for line in old_lines if "early_failover" in line] == ([f"layers.database.{OFF}"] if is_new else [])
 
 
 def test_its_time_is_not_promised_without_it() -> None:

@@ -59,7 +59,7 @@ def test_somebody_is_told_in_one_way() -> None:
 def test_a_server_understands_an_answer_as_the_operator_does(component: str, sample: Any) -> None:
     probe = probes(component)[probe_of_sample(sample)]
     member = Member(component, "a")
-    neighbour = Neighbour(member, True, (probe,), (), (), (), None, None)
+    neighbour = Neighbour(member, True, (probe,), (), (), (), None, None, None)
     travelled = replace(probe, read=load_function(json.loads(json.dumps(_serialize_probe(neighbour, probe)))["read"]))
     data = json.loads(sample.read_text())
     data.pop("expect")

@@ -1,7 +1,7 @@
 """The explanation of a failure. All evidence becomes weighted *leads*, and the heaviest one is the likely cause.
 
 Leads come from a member's own host (`core/status/root_causes.py`), from measurements of the present
-(`features/diagnose/leads.py`), and from the journals of a past outage (`features/diagnose/outage.py`).
+(`core/status/leads.py`), and from the journals of a past outage (`features/diagnose/outage.py`).
 """
 
 from collections.abc import Iterable
@@ -138,11 +138,13 @@ class Verdict:
     - ``cause``: the most likely cause; None if no lead has enough weight.
     - ``others``: the remaining leads, the most important first; for a past outage, in the order of time.
     - ``components``: the components that the affected requests pass through; all of them if no request is affected.
+    - ``release``: the release that preceded the trouble, unless it is the cause.
     """
 
     cause: Lead | None
     others: tuple[Lead, ...]
     components: frozenset[str] = frozenset()
+    release: Lead | None = None
 
     def of_kind(self, *kinds: str) -> list[Lead]:
         """Return the ``others`` of some kinds."""

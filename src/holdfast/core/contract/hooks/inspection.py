@@ -2,13 +2,19 @@
 
 Like a health probe, an inspection collects data on the member's host, and has a pure function that interprets the
 data. Unlike a probe, it runs only on demand, and it looks for causes of slow or failed requests.
+
+Servers run inspections too, to name the cause in an alert. So an engine's `inspection.py`, which has the readers,
+uses only the standard library.
 """
 
-from collections.abc import Callable
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 
-from holdfast.core.contract.probes import Answer, Call
+from holdfast.core.contract.probes import Call
+
+# The file with the `Scope` of each member of a host.
+SCOPES_FILE = "/etc/holdfast/inspections.json"
 
 
 class Stage(IntEnum):
@@ -32,8 +38,10 @@ class Strength(IntEnum):
     WEAK = 0
     # A resource is exhausted, or work is queueing. That may be the effect of something else.
     SATURATED = 1
+    # Work takes far longer than it should, and the measurement shows why. That explains only slow requests.
+    SLOWING = 2
     # Work is blocked or refused right now, and the measurement shows the cause.
-    DECISIVE = 2
+    DECISIVE = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,29 +65,85 @@ class Suspect:
 
 
 @dataclass(frozen=True, slots=True)
+class StatementTotals:
+    """The sums over all calls of one kind of SQL statement, since its server started.
+
+    ``text`` has no values. ``work`` is what the calls have read, in the engine's unit, such as rows.
+    """
+
+    database: str
+    text: str
+    calls: int
+    total_s: float
+    work: float
+
+
+@dataclass(frozen=True, slots=True)
 class Observation:
     """The result of an inspection. A member that is merely busy has no ``suspects``.
 
     ``figures`` are up to three short measurements, such as "12 of 500 connections", the most important one first. The
     figures of all members of a layer are printed on one line. To keep that line short, a member that serves no
-    requests, such as an idle replica, reports none.
+    requests, such as an idle replica, reports none. ``statements`` are those with the most total time.
     """
 
     figures: tuple[str, ...] = ()
     suspects: tuple[Suspect, ...] = ()
+    statements: tuple[StatementTotals, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Inspection:
     """A measurement of one member's load and errors.
 
-    - ``collect``: runs as root on the member's host, under the rules for `Probe.collect`.
-      It should end within a second, including any pause between two samples of a counter.
-    - ``read``: interprets the collector's JSON data. It is not called if the collector failed or timed out; the
-      diagnosis then says so. It may raise ValueError, KeyError, IndexError or TypeError for unreadable data.
+    - ``collect``: runs as root on the member's host, under the rules for `Probe.collect`. It should end within a few
+      seconds, including any pause between two samples of a counter. If it has the option ``urls``, it runs only while
+      the member's application redirects or refuses visitors, and gets some of the affected URLs.
+    - ``read``: turns the collector's JSON data into an `Observation`. It is not called if the collector failed or
+      timed out; the diagnosis then says so. It may raise ValueError, KeyError, IndexError or TypeError.
+    - ``is_for_metrics``: whether it runs once a minute, to export its statements, instead of in a diagnosis.
     """
 
     stage: Stage
     collect: Call
-    read: Callable[[Answer], Observation]
+    read: Call
     timeout_s: float = 8.0
+    is_for_metrics: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """The part that a component has in serving requests.
+
+    - ``stage``: `Stage.HOST` if it handles no requests.
+    - ``application``: the name of its layer if it is an application; otherwise "".
+    - ``uses``: the components that it is a client of.
+    - ``leading_roles``: the roles of a member that leads.
+    """
+
+    stage: Stage
+    application: str = ""
+    uses: tuple[str, ...] = ()
+    leading_roles: tuple[str, ...] = ()
+    is_dcs: bool = False
+    is_vital: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """What a diagnosis examines of one member.
+
+    - ``units``: the systemd units whose log lines are the member's. ``services`` are those that may be overridden.
+    - ``release_links``: the symbolic links to an application's live release.
+    - ``secret_variables``: the names of the variables that hold secrets, by the path of their file.
+    """
+
+    component: str
+    host: str
+    place: Place
+    inspections: tuple[Inspection, ...]
+    log_files: tuple[str, ...]
+    units: tuple[str, ...]
+    services: tuple[str, ...]
+    release_links: tuple[str, ...]
+    secret_variables: Mapping[str, tuple[str, ...]]

@@ -64,7 +64,7 @@ _QUOTED = re.compile(r"""(?<!\w)(['"`])(.*?)(?:\1(?!\w)|$)""")
 _BEFORE_NAME = re.compile(
     r"\b(?:table|column|relation|key|constraint|index|sequence|function|method|module|named|attribute|database|schema|"
     r"file|directory|class|variable|parameter|role|command|type|extension|host|host name|KeyError:|required|backend|"
-    r"changed to) $",
+    r"changed to|(?:access denied|authentication failed) for user) $",
     re.IGNORECASE,
 )
 # The login of a URL. A password may contain any character, even a slash or an @.
@@ -79,8 +79,14 @@ _SENSITIVE = (
     (re.compile(r"(?<=[\w/]\?)[^\s'\"]+"), "*"),
     # Mail addresses.
     (re.compile(r"[\w.+%-]{1,64}@[\w-]{1,63}\.[\w.-]{0,99}[a-z]{2}\b(?<!\.service)"), "*@*"),
-    # Values that follow a name such as "password" or "user".
-    (re.compile(r"(?i)((?:passw|pwd|secret|token|api.?key|authorization|cookie)\w{0,20}['\"]?\s?[:=]).*"), r"\1*"),
+    # Values that follow a name such as "password" or "user". MariaDB's "(using password: YES)" has none.
+    (
+        re.compile(
+            r"(?i)((?:passw|pwd|secret|token|api.?key|authorization|cookie)\w{0,20}['\"]?\s?[:=])"
+            r"(?! (?:YES|NO)\)).*"
+        ),
+        r"\1*",
+    ),
     (re.compile(r"(?i)((?:key|auth|session|user|name|mail)\w{0,20}=|bearer )\S+"), r"\1*"),
     # API keys such as sk_live_….
     (re.compile(r"\b[a-z]{2,4}_(?:live|test)_\w+"), "*"),

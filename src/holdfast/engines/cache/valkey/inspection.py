@@ -6,13 +6,10 @@ exhausted) or DECISIVE (requests are being blocked or refused).
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
-from holdfast.core.contract.probes import Answer, Call
-from holdfast.engines.cache.valkey.names import names_of
+from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
+from holdfast.core.contract.probes import Answer
 from holdfast.engines.cache.valkey.readings import can_evict
 
 # The server runs one command at a time, so a slow command delays all clients. A command is reported if its slow calls
@@ -31,26 +28,15 @@ _REFUSALS = {
 }
 
 
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of this host's server; none if the host runs only a sentinel."""
-    if context.host.name not in context.layer.hosts:
-        return ()
-    collector = Call(
-        f"{__package__}.service.inspection:collect", {"settings_file": names_of(context.layer).settings_file}
-    )
-    host_names = {host.address: host.name for host in context.spec.hosts}
-    reader = partial(read_server, name=f"the cache on {context.host.name}", host_names=host_names)
-    return (Inspection(Stage.CACHE, collector, reader),)
-
-
-def read_server(answer: Answer, name: str, host_names: Mapping[str, str]) -> Observation:
+def read_cache(answer: Answer, name: str, host_names: Mapping[str, str]) -> Observation:
     """Interpret the answer of `service/inspection.py`. ``name`` is the server's name in messages."""
     if refusal := answer.get("refusal"):
         if refusal.startswith("BUSY"):
             return Observation(suspects=(Suspect(Strength.DECISIVE, f"a script blocks {name}"),))
-        # A timeout is weak evidence, because the host may only be busy. The health probe reports a dead server.
-        strength = Strength.WEAK if "timed out" in refusal else Strength.SATURATED
-        return Observation(suspects=(Suspect(strength, f"{name} did not answer the inspection", (refusal,)),))
+        if "timed out" in refusal:
+            # That is no evidence, because the host may only be busy. The health probe reports a dead server.
+            raise ValueError("timed out")
+        return Observation(suspects=(Suspect(Strength.SATURATED, f"{name} refuses the inspection", (refusal,)),))
     earlier_info, info = _parse_info(answer["before"]), _parse_info(answer["after"])
     counter_increases = {key: int(info[key]) - int(earlier_info.get(key, 0)) for key in info if _is_counter(key)}
     memory = f"{int(info['used_memory']) // 2**20} of {int(info['maxmemory']) // 2**20} MB"

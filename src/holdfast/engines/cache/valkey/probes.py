@@ -4,16 +4,20 @@ from collections.abc import Mapping
 from functools import partial
 
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.inspection import Inspection, Stage
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import (
     LOCAL_REQUEST_TIMEOUT_S,
+    Call,
     Probe,
     Reading,
     State,
     Watch,
     WatchSample,
+    call_of,
     own_collector,
 )
+from holdfast.engines.cache.valkey.inspection import read_cache
 from holdfast.engines.cache.valkey.names import names_of
 from holdfast.engines.cache.valkey.readings import PRIMARY, read_sentinel, read_sentinel_only, read_server
 from holdfast.engines.cache.valkey.spec import sentinel_hosts
@@ -85,3 +89,15 @@ def irreplaceable_reason(other_readings: Mapping[Member, Reading]) -> str:
     if len(reachable_hosts) >= majority:
         return ""
     return f"{majority} other sentinels must agree on the primary, but only {', '.join(reachable_hosts)} answers"
+
+
+def inspections(context: Context) -> tuple[Inspection, ...]:
+    """Return the inspection of this host's server; none if the host runs only a sentinel."""
+    if context.host.name not in context.layer.hosts:
+        return ()
+    collector = Call(
+        f"{__package__}.service.inspection:collect", {"settings_file": names_of(context.layer).settings_file}
+    )
+    host_names = {host.address: host.name for host in context.spec.hosts}
+    reader = call_of(read_cache, name=f"the cache on {context.host.name}", host_names=host_names)
+    return (Inspection(Stage.CACHE, collector, reader),)

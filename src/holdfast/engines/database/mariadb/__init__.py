@@ -23,10 +23,15 @@ from holdfast.engines.database.mariadb.archive import (
 from holdfast.engines.database.mariadb.build import build, declare, rebuild, switchover
 from holdfast.engines.database.mariadb.faults import MILESTONES, faults
 from holdfast.engines.database.mariadb.guarantees import guarantees
-from holdfast.engines.database.mariadb.inspection import inspections
 from holdfast.engines.database.mariadb.migrations import migration_stall
 from holdfast.engines.database.mariadb.names import own_names
-from holdfast.engines.database.mariadb.probes import explain_irreplaceable, find_split_brains, probes, watches
+from holdfast.engines.database.mariadb.probes import (
+    explain_irreplaceable,
+    find_split_brains,
+    inspections,
+    probes,
+    watches,
+)
 from holdfast.engines.database.mariadb.recovery import has_database, restore, search, survive
 from holdfast.engines.database.mariadb.sites import forget_sites
 from holdfast.engines.database.mariadb.spec import GaleraOptions, check, check_sites, outage, weaknesses

@@ -146,6 +146,7 @@ def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, .
         File.private(names.accounts_file, json.dumps(passwords) + "\n", names.user),
         File(names.init_file, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
         File(names.settings_file, _render_settings(context, startup_parameters), unit=unit, effect=Effect.RESTART),
+        *_statement_parts(context, startup_parameters),
         File(names.parameters_file, dynamic_settings, unit=unit, effect=Effect.RELOAD),
         code_digest_file(names.status_unit, "galera status"),
         systemd_unit(names.status_unit, status_service),
@@ -170,6 +171,13 @@ def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, .
         *site_parts(context),
         *backup_parts(context),
     )
+
+
+def _statement_parts(context: Context, startup_parameters: Iterable[str]) -> Iterable[Part]:
+    """Yield the settings for the totals of statements, unless the cluster file has its own. They restart nothing."""
+    if not any(name.startswith("performance_schema") for name in startup_parameters):
+        path = f"{own_names(context).configuration}/mariadb.conf.d/89-holdfast.cnf"
+        yield File(path, _render(context, "statements.cnf.j2"))
 
 
 def _separation_parts(context: Context) -> Iterable[Part]:

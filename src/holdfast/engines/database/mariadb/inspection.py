@@ -1,44 +1,53 @@
-"""Find out why requests are waiting in MariaDB, for `holdfast diagnose`."""
+"""Find out why requests to MariaDB are slow or blocked."""
 
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection
-from holdfast.core.contract.templates import render
+import re
+from collections.abc import Mapping, Sequence
+
+from holdfast.core.contract.hooks.inspection import Observation
+from holdfast.core.contract.probes import Answer
 from holdfast.engines.database.inspection import DatabaseInspector
-from holdfast.engines.database.mariadb.activity import LITERAL, REPLICATION_WAIT, describe_wait
-from holdfast.engines.database.mariadb.names import own_names
-from holdfast.engines.database.mariadb.service.key_query import KEYS_QUERY
-from holdfast.engines.database.mariadb.settings import split_parameters
-from holdfast.engines.database.mariadb.spec import GaleraOptions, is_arbitrator
+from holdfast.engines.database.statements import read_statements
 
-# With --force, a statement that fails or times out is skipped, and the remaining statements still run.
-_CLIENT_OPTIONS = ("--skip-ssl", "-BN", "--raw", "--unbuffered", "--force", "--default-character-set=utf8mb4")
+REPLICATION_WAIT = "the other members and the disk"
+# Maps a pattern in a session's state to the thing that the session is waiting for.
+_WAITS = {
+    r"\block\b": "another session's lock",
+    r"certif|commit|flow control|\btoi\b|isolation|replicat": REPLICATION_WAIT,
+    "user sleep": "its own call of SLEEP()",
+}
+# Matches the values and comments to redact from a statement, which may be truncated. If it is unclear where a value
+# or comment ends, the match extends to the end of the statement. The group "name" is an identifier, which is kept.
+LITERAL = re.compile(
+    r"""(?P<name>`[^`]*`)
+    | '[^']*(?:(?<=\\)'.*|'|\Z) | "[^"]*(?:(?<=\\)".*|"|\Z)  # sql_mode decides whether a backslash escapes a quote
+    | /\*M?!.* | /\*.*?(?:\*/|\Z) | (?:\#|--(?=\s))[^\n]*     # an executable comment may have */ in a string
+    | (?<![\w$])\d[\w.]*""",
+    re.DOTALL | re.VERBOSE,
+)
 
 
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of a member.
-
-    The inspection works even when ``max_connections`` is reached: MariaDB reserves one more session for a superuser.
-    """
-    if is_arbitrator(context):
-        return ()
-    names = own_names(context)
+def read_sessions(
+    answer: Answer, host: str, host_names: Mapping[str, str], client_argv: Sequence[str]
+) -> Observation:
+    """Interpret the output of `templates/inspection.sql.j2`."""
     inspector = DatabaseInspector(
         engine="MariaDB",
-        host=context.host.name,
-        host_names={host.address: host.name for host in context.spec.hosts},
-        client_argv=("mariadb", *names.defaults_options, "-e"),
+        host=host,
+        host_names=host_names,
+        client_argv=tuple(client_argv),
         literal=LITERAL,
         describe_wait=describe_wait,
         replication_wait=REPLICATION_WAIT,
         named_lock_wait="User lock",
     )
-    _, dynamic_parameters = split_parameters(GaleraOptions.of(context.layer))
-    script = render(
-        __package__,
-        "inspection.sql.j2",
-        # The server may reformat values other than numbers and keywords, so such values cannot be compared.
-        expected={name: value if value.isalnum() else "" for name, value in dynamic_parameters.items()},
-        has_sites=bool(context.spec.sites),
-        keys_query=KEYS_QUERY,
-    )
-    return (inspector.make_inspection(names.client_argv("mariadb", *_CLIENT_OPTIONS), script),)
+    return inspector.read(answer)
+
+
+def read_totals(answer: Answer, host: str) -> Observation:
+    """Interpret the output of `templates/statements.sql.j2`."""
+    return read_statements(answer, f"MariaDB on {host}", LITERAL, "rows")
+
+
+def describe_wait(state: str) -> str:
+    """Describe the wait that a session's ``state`` indicates; return "" if the state matches none of `_WAITS`."""
+    return next((description for pattern, description in _WAITS.items() if re.search(pattern, state.lower())), "")

@@ -5,6 +5,7 @@ from functools import partial
 from itertools import combinations
 
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.inspection import Inspection
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import (
     LOCAL_REQUEST_TIMEOUT_S,
@@ -12,13 +13,20 @@ from holdfast.core.contract.probes import (
     Reading,
     Watch,
     WatchSample,
+    call_of,
     host_state,
     http_request,
 )
+from holdfast.core.contract.templates import render
+from holdfast.engines.database.inspection import make_inspection
 from holdfast.engines.database.mariadb.archive import find_store_terms
+from holdfast.engines.database.mariadb.inspection import read_sessions, read_totals
 from holdfast.engines.database.mariadb.names import own_names, ports_of
 from holdfast.engines.database.mariadb.readings import read_archive, read_member, read_vote
-from holdfast.engines.database.mariadb.spec import is_arbitrator
+from holdfast.engines.database.mariadb.service.key_query import KEYS_QUERY
+from holdfast.engines.database.mariadb.settings import split_parameters
+from holdfast.engines.database.mariadb.spec import GaleraOptions, is_arbitrator
+from holdfast.engines.database.statements import statement_inspections
 
 SERVING_ROLES = ("writer", "replica")
 
@@ -46,6 +54,36 @@ def probes(context: Context) -> tuple[Probe, ...]:
     progress = host_state(documents={"note": f"{names.archive_state}/archive.json"})
     backup_units = (names.archive_unit, names.backup_unit, names.seed_unit)
     return (member_probe, Probe("archive", progress, read_archive, backup_units))
+
+
+def inspections(context: Context) -> tuple[Inspection, ...]:
+    """Return the inspections of a member.
+
+    They work even when ``max_connections`` is reached: MariaDB reserves one more session for a superuser.
+    """
+    if is_arbitrator(context):
+        return ()
+    names, host = own_names(context), context.host.name
+    _, dynamic_parameters = split_parameters(GaleraOptions.of(context.layer))
+    script = render(
+        __package__,
+        "inspection.sql.j2",
+        # The server may reformat values other than numbers and keywords, so such values cannot be compared.
+        expected={name: value if value.isalnum() else "" for name, value in dynamic_parameters.items()},
+        has_sites=bool(context.spec.sites),
+        keys_query=KEYS_QUERY,
+    )
+    read = call_of(
+        read_sessions,
+        host=host,
+        host_names={server.address: server.name for server in context.spec.hosts},
+        client_argv=("mariadb", *names.defaults_options, "-e"),
+    )
+    # With --force, a statement that fails or times out is skipped, and the remaining statements still run.
+    options = ("--skip-ssl", "-BN", "--raw", "--unbuffered", "--force", "--default-character-set=utf8mb4")
+    argv, query = names.client_argv("mariadb", *options), render(__package__, "statements.sql.j2")
+    statements = statement_inspections(argv, query, "SLEEP", call_of(read_totals, host=host))
+    return (make_inspection(argv, script, read), *statements)
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

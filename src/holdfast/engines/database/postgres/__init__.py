@@ -5,7 +5,6 @@ from holdfast.engines.database.postgres.activity import activity
 from holdfast.engines.database.postgres.build import build, declare
 from holdfast.engines.database.postgres.faults import MILESTONES, faults
 from holdfast.engines.database.postgres.guarantees import guarantees
-from holdfast.engines.database.postgres.inspection import inspections
 from holdfast.engines.database.postgres.names import own_names
 from holdfast.engines.database.postgres.operations import (
     describe_switchover_cost,
@@ -17,7 +16,7 @@ from holdfast.engines.database.postgres.operations import (
     survive,
     switchover,
 )
-from holdfast.engines.database.postgres.probes import probes, reason_not_to_replace, violations, watches
+from holdfast.engines.database.postgres.probes import inspections, probes, reason_not_to_replace, violations, watches
 from holdfast.engines.database.postgres.sites import forget_sites
 from holdfast.engines.database.postgres.spec import PostgresOptions, check, new_defaults, outage, weaknesses
 from holdfast.engines.database.postgres.steps import stop_requiring_replicas

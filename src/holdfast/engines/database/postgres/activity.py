@@ -1,12 +1,12 @@
 """Measure what sessions are doing by frequent sampling, because the server keeps no history."""
 
 import json
-import re
 from collections import Counter
 
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.activity import Activity, ActivityProbe, redact_statement
 from holdfast.core.contract.probes import Output
+from holdfast.engines.database.postgres.inspection import LITERAL, describe_wait
 from holdfast.engines.database.postgres.names import own_names
 
 SAMPLE_INTERVAL_S = 0.1
@@ -14,25 +14,6 @@ SAMPLE_INTERVAL_S = 0.1
 _SAMPLE_QUERY = """select json_build_object('type', wait_event_type, 'event', wait_event, \
 'statement', left(query, 1000))
 from pg_stat_activity where state = 'active' and backend_type = 'client backend' and usename <> 'postgres'"""
-# These wait events have the type LWLock, but mean that the session waits for WAL to be written.
-_DISK_EVENTS = {"WALWrite", "WALInsert"}
-_WAIT_DESCRIPTIONS = {
-    "IO": "the disk",
-    "Lock": "another session's lock",
-    "Timeout": "a sleep that it requested",
-}
-REPLICATION_WAIT = "a replica to flush the commit"
-# Matches the literals and comments in a statement, so that they can be redacted. The statement may be truncated. If
-# it is unclear where a literal or comment ends, the match extends to the end of the statement. The group "name"
-# matches a quoted identifier, which is not redacted.
-LITERAL = re.compile(
-    r"""(?P<name>"[^"]*")
-    | '[^']*(?:(?<=\\)'.*|'|\Z)                      # a backslash escapes the quote in some strings only
-    | (?<![\w$])(?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?:(?P=tag)|\Z)
-    | /\*.*?(?:\*/|/\*.*|\Z) | --[^\n\r]*            # comments can be nested
-    | (?<![\w$])\d[\w.]*""",
-    re.DOTALL | re.VERBOSE,
-)
 
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
@@ -54,11 +35,3 @@ def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
         Activity(statement, waits_for, sessions=count / sample_count)
         for (statement, waits_for), count in counts.most_common()
     )
-
-
-def describe_wait(wait_event: str) -> str:
-    """Return what a session with the wait event ``TYPE:NAME`` waits for; "" if the wait is of no interest."""
-    event_type, _, event = wait_event.partition(":")
-    if event == "SyncRep":
-        return REPLICATION_WAIT
-    return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(event_type, "")

@@ -6,7 +6,13 @@ from typing import Any
 from holdfast.config.options.promises import Durability
 from holdfast.core.contract.kinds import ArchiveTerms
 from holdfast.core.contract.parts import escape_marks
-from holdfast.engines.database.postgres.extensions import CRON, PRELOAD, parameters_for
+from holdfast.engines.database.postgres.extensions import (
+    CRON,
+    PRELOAD,
+    STATEMENTS,
+    parameters_for,
+    resolve_dependencies,
+)
 from holdfast.engines.database.postgres.parameters import format_value, needs_restart
 from holdfast.engines.database.postgres.spec import PER_HOST_PARAMETERS, SHARED_BUFFERS, PostgresOptions
 
@@ -178,6 +184,11 @@ def can_be_followed(options: PostgresOptions) -> bool:
     return _merge_parameters(options, host_count=0, tls_dir="", archive=None)["wal_level"].lower() == "logical"
 
 
+def has_statement_totals(options: PostgresOptions) -> bool:
+    """Return whether the servers keep the total time of each kind of statement."""
+    return STATEMENTS in _merge_parameters(options, host_count=0, tls_dir="", archive=None)[PRELOAD]
+
+
 def max_connections(options: PostgresOptions) -> int:
     """Return the effective value of `max_connections`."""
     return int(_merge_parameters(options, host_count=0, tls_dir="", archive=None)["max_connections"])
@@ -190,7 +201,9 @@ def list_staging_settings(options: PostgresOptions) -> list[str]:
     """
     names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
     parameters = _merge_parameters(options, host_count=0, tls_dir="", archive=None)
-    libraries = ",".join(library for library in parameters.get(PRELOAD, "").split(",") if library.strip() != CRON)
+    extensions = {extension.name for extension in resolve_dependencies(options.extensions, options.version)}
+    unused = {CRON} if STATEMENTS in extensions else {CRON, STATEMENTS}
+    libraries = ",".join(library for library in parameters[PRELOAD].split(",") if library.strip() not in unused)
     return [f"{PRELOAD}={libraries}", *(f"{name}={parameters[name]}" for name in names if name in parameters)]
 
 

@@ -12,6 +12,8 @@ from holdfast.config.options.parameters import ParameterProblem, suggest_spellin
 from holdfast.core.contract.templates import read_table
 
 PRELOAD = "shared_preload_libraries"
+# This library is loaded unless the cluster file sets `PRELOAD` itself. It shows which statements take the most time.
+STATEMENTS = "pg_stat_statements"
 # These extensions work only if the server loads their library at startup. Their control files do not record that.
 _PRELOADED = {
     "credcheck", "pg_cron", "pg_hint_plan", "pg_qualstats", "pg_rewrite", "pg_show_plans", "pg_squeeze",
@@ -66,12 +68,17 @@ def parameters_for(names: Iterable[str], user_parameters: Mapping[str, str], ver
     needed_libraries = [
         extension.name for extension in resolve_dependencies(names, version) if extension.is_preloaded
     ]
+    if PRELOAD not in user_parameters:
+        needed_libraries.append(STATEMENTS)
     configured_libraries = [
         library.strip() for library in user_parameters.get(PRELOAD, "").split(",") if library.strip()
     ]
     parameters: dict[str, str] = {}
     if set(needed_libraries) - set(configured_libraries):
         parameters[PRELOAD] = ",".join(dict.fromkeys((*configured_libraries, *needed_libraries)))
+    if STATEMENTS in (*needed_libraries, *configured_libraries):
+        # Statements such as ALTER ROLE would be stored with their passwords.
+        parameters[f"{STATEMENTS}.track_utility"] = user_parameters.get(f"{STATEMENTS}.track_utility", "off")
     if CRON in needed_libraries:
         # Without background workers, pg_cron connects to localhost, where the server does not listen.
         parameters["cron.use_background_workers"] = user_parameters.get("cron.use_background_workers", "on")

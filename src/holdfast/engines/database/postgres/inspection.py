@@ -1,42 +1,59 @@
 """Find out why requests to PostgreSQL are slow or blocked."""
 
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection
-from holdfast.core.contract.templates import render
+import re
+from collections.abc import Mapping, Sequence
+
+from holdfast.core.contract.hooks.inspection import Observation
+from holdfast.core.contract.probes import Answer
 from holdfast.engines.database.inspection import DatabaseInspector
-from holdfast.engines.database.postgres.accounts import list_accounts
-from holdfast.engines.database.postgres.activity import LITERAL, REPLICATION_WAIT, describe_wait
-from holdfast.engines.database.postgres.defaults import list_measured_parameters
-from holdfast.engines.database.postgres.names import own_names
-from holdfast.engines.database.postgres.service.key_query import KEYS_SCRIPT
-from holdfast.engines.database.postgres.service.pinned import SUPERUSER_SESSION
-from holdfast.engines.database.postgres.spec import PostgresOptions
+from holdfast.engines.database.statements import read_statements
 
-# The timeouts are short, so that one blocked query of the inspection does not keep its other queries from running.
-_SESSION = f"{SUPERUSER_SESSION} -c statement_timeout=2s -c lock_timeout=200ms"
+# These wait events have the type LWLock, but mean that the session waits for WAL to be written.
+_DISK_EVENTS = {"WALWrite", "WALInsert"}
+_WAIT_DESCRIPTIONS = {
+    "IO": "the disk",
+    "Lock": "another session's lock",
+    "Timeout": "a sleep that it requested",
+}
+REPLICATION_WAIT = "a replica to flush the commit"
+# Matches the literals and comments in a statement, so that they can be redacted. The statement may be truncated. If
+# it is unclear where a literal or comment ends, the match extends to the end of the statement. The group "name"
+# matches a quoted identifier, which is not redacted.
+LITERAL = re.compile(
+    r"""(?P<name>"[^"]*")
+    | '[^']*(?:(?<=\\)'.*|'|\Z)                      # a backslash escapes the quote in some strings only
+    | (?<![\w$])(?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?:(?P=tag)|\Z)
+    | /\*.*?(?:\*/|/\*.*|\Z) | --[^\n\r]*            # comments can be nested
+    | (?<![\w$])\d[\w.]*""",
+    re.DOTALL | re.VERBOSE,
+)
 
 
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of one database server.
-
-    The inspection connects as the superuser, so it works even when applications have used up their connections.
-    """
-    names = own_names(context)
+def read_sessions(
+    answer: Answer, host: str, host_names: Mapping[str, str], client_argv: Sequence[str]
+) -> Observation:
+    """Interpret the output of `templates/inspection.sql.j2`."""
     inspector = DatabaseInspector(
         engine="PostgreSQL",
-        host=context.host.name,
-        host_names={host.address: host.name for host in context.spec.hosts},
-        client_argv=("runuser", "-u", "postgres", "--", "psql", names.conninfo(), "-c"),
+        host=host,
+        host_names=host_names,
+        client_argv=tuple(client_argv),
         literal=LITERAL,
         describe_wait=describe_wait,
         replication_wait=REPLICATION_WAIT,
         named_lock_wait="Lock:advisory",
     )
-    script = render(
-        __package__,
-        "inspection.sql.j2",
-        accounts=list_accounts(context),
-        measured=list_measured_parameters(PostgresOptions.of(context.layer)),
-        keys_script=KEYS_SCRIPT,
-    )
-    return (inspector.make_inspection(("env", "--chdir=/", f"PGOPTIONS={_SESSION}", *names.psql_argv), script),)
+    return inspector.read(answer)
+
+
+def read_totals(answer: Answer, host: str) -> Observation:
+    """Interpret the output of `templates/statements.sql.j2`."""
+    return read_statements(answer, f"PostgreSQL on {host}", LITERAL, "pages")
+
+
+def describe_wait(wait_event: str) -> str:
+    """Return what a session with the wait event ``TYPE:NAME`` waits for; "" if the wait is of no interest."""
+    event_type, _, event = wait_event.partition(":")
+    if event == "SyncRep":
+        return REPLICATION_WAIT
+    return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(event_type, "")

@@ -4,18 +4,28 @@ from collections.abc import Mapping
 from functools import partial
 
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.inspection import Inspection
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import Probe, Reading, Watch, WatchSample, own_collector
+from holdfast.core.contract.probes import Probe, Reading, Watch, WatchSample, call_of, own_collector
 from holdfast.core.contract.templates import render
-from holdfast.engines.database.postgres.accounts import render_drift_query
+from holdfast.engines.database.inspection import make_inspection
+from holdfast.engines.database.postgres.accounts import list_accounts, render_drift_query
+from holdfast.engines.database.postgres.defaults import has_statement_totals, list_measured_parameters
+from holdfast.engines.database.postgres.inspection import read_sessions, read_totals
 from holdfast.engines.database.postgres.names import api_url, own_names
 from holdfast.engines.database.postgres.readings import read_postgres
+from holdfast.engines.database.postgres.service.key_query import KEYS_SCRIPT
+from holdfast.engines.database.postgres.service.pinned import SUPERUSER_SESSION
+from holdfast.engines.database.postgres.spec import PostgresOptions
+from holdfast.engines.database.statements import statement_inspections
 
 # On a leader, the query writes a message to the WAL and commits it. Like a client's write, that commit waits for the
 # replicas. A deposed leader has no replicas left, so it does not answer. The timeline is read from the first eight
 # digits of the name of the WAL file that receives the message.
 _LEADER_QUERY = """select case when pg_is_in_recovery() then 'replica' else 'leader '
     || ('x' || left(pg_walfile_name(pg_logical_emit_message(true, 'holdfast', '')), 8))::bit(32)::int end;"""
+# The timeouts are short, so that one blocked query of an inspection does not keep its other queries from running.
+_INSPECTION_SESSION = f"{SUPERUSER_SESSION} -c statement_timeout=2s -c lock_timeout=200ms"
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -41,6 +51,31 @@ def probes(context: Context) -> tuple[Probe, ...]:
     )
     units = (names.unit, names.guard_unit) if len(context.peers) > 1 else (names.unit,)
     return (Probe("postgres", collector, reader, units),)
+
+
+def inspections(context: Context) -> tuple[Inspection, ...]:
+    """Return the inspections of one database server.
+
+    They connect as the superuser, so they work even when applications have used up their connections.
+    """
+    names, host, options = own_names(context), context.host.name, PostgresOptions.of(context.layer)
+    script = render(
+        __package__,
+        "inspection.sql.j2",
+        accounts=list_accounts(context),
+        measured=list_measured_parameters(options),
+        keys_script=KEYS_SCRIPT,
+    )
+    read = call_of(
+        read_sessions,
+        host=host,
+        host_names={server.address: server.name for server in context.spec.hosts},
+        client_argv=("runuser", "-u", "postgres", "--", "psql", names.conninfo(), "-c"),
+    )
+    argv = ("env", "--chdir=/", f"PGOPTIONS={_INSPECTION_SESSION}", *names.psql_argv)
+    query = render(__package__, "statements.sql.j2")
+    statements = statement_inspections(argv, query, "pg_sleep", call_of(read_totals, host=host))
+    return (make_inspection(argv, script, read), *(statements if has_statement_totals(options) else ()))
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

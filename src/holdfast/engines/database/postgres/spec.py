@@ -15,7 +15,13 @@ from holdfast.config.options.promises import Durability
 from holdfast.config.spec import Layer, Options, Problem, Spec
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.engines.database.postgres.extensions import CRON, CRON_DATABASE, check_extension_name
+from holdfast.engines.database.postgres.extensions import (
+    CRON,
+    CRON_DATABASE,
+    PRELOAD,
+    STATEMENTS,
+    check_extension_name,
+)
 from holdfast.engines.database.postgres.parameters import (
     check_parameter,
     format_value,
@@ -183,11 +189,14 @@ def _check_durability(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
-    """Name the durability and the fencing of a leader of two hosts, if the file leaves them to the defaults."""
+    """Name the durability, the libraries and the fencing of a leader, if the file leaves them to the defaults."""
     if "promises.durability" in spec.implied and durability_of(spec, layer) is Durability.PROTECTION:
         effect = "while no replica of the database runs, writes wait instead of going on with one copy"
         yield NewDefault("a commit is always on two servers", effect, "promises.durability: availability")
     options = PostgresOptions.of(layer)
+    if PRELOAD not in map(str.lower, options.parameters) and STATEMENTS not in options.extensions:
+        old_line = f'layers.{layer.name}.parameters.{PRELOAD}: ""'
+        yield NewDefault(f"{layer.name} loads {STATEMENTS}", "its members restart once, the leader last", old_line)
     if options.fences_leader(spec, layer.hosts) and not options.fails_over_early(spec, layer.hosts):
         change = f"a cut-off leader of {layer.name} blocks its clients"
         effect = "queries wait while it reaches no other host, instead of showing rows that may vanish"

@@ -4,8 +4,7 @@ from holdfast.core.contract.component import Component, Diagnostics, Drills, Rul
 from holdfast.core.contract.outage import outage_if_all_fail
 from holdfast.engines.edge.haproxy.build import build, check, declare, place
 from holdfast.engines.edge.haproxy.faults import MILESTONES
-from holdfast.engines.edge.haproxy.inspection import inspections
-from holdfast.engines.edge.haproxy.probes import probes
+from holdfast.engines.edge.haproxy.probes import inspections, probes
 from holdfast.engines.edge.haproxy.services import drain
 from holdfast.engines.edge.haproxy.symptoms import SYMPTOMS
 from holdfast.engines.edge.haproxy.web import drain_host

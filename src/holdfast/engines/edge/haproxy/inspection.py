@@ -4,12 +4,10 @@ The host's HAProxy (its *router*) enforces that share, and queues further connec
 """
 
 from collections import Counter
-from functools import partial
 from typing import NamedTuple
 
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
-from holdfast.core.contract.probes import Answer, Call
+from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
+from holdfast.core.contract.probes import Answer
 
 ADMIN_SOCKET = "/run/haproxy/admin.sock"
 MAX_LISTED_UNITS = 3
@@ -21,12 +19,6 @@ class ConnectionUsage(NamedTuple):
     used: int
     limit: int
     backend: str
-
-
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of the router."""
-    collect = Call(f"{__package__}.service.inspection:collect", {"admin_socket": ADMIN_SOCKET})
-    return (Inspection(Stage.ROUTER, collect, partial(read_router, host=context.host.name)),)
 
 
 def read_router(answer: Answer, host: str) -> Observation:

@@ -3,15 +3,19 @@
 from functools import partial
 
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.inspection import Inspection, Stage
 from holdfast.core.contract.probes import (
     LOCAL_REQUEST_TIMEOUT_S,
+    Call,
     Probe,
+    call_of,
     command,
     host_state,
     http_request,
     own_collector,
 )
 from holdfast.engines.edge.haproxy.build import STATISTICS_SOCKET, UNIT, can_drain, routed_databases
+from holdfast.engines.edge.haproxy.inspection import ADMIN_SOCKET, read_router
 from holdfast.engines.edge.haproxy.modes import MODES_DIR
 from holdfast.engines.edge.haproxy.readings import read_drained, read_haproxy, read_modes, read_relays
 from holdfast.engines.edge.haproxy.relays import relay_unit, relayed_databases
@@ -37,3 +41,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
         is_active_command = command("systemctl", "is-active", *units)
         all_probes.append(Probe("relays", is_active_command, partial(read_relays, units=units), units))
     return tuple(all_probes)
+
+
+def inspections(context: Context) -> tuple[Inspection, ...]:
+    """Return the inspection of the router."""
+    collect = Call(f"{__package__}.service.inspection:collect", {"admin_socket": ADMIN_SOCKET})
+    return (Inspection(Stage.ROUTER, collect, call_of(read_router, host=context.host.name)),)

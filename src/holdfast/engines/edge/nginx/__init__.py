@@ -3,9 +3,8 @@
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Rules
 from holdfast.engines.edge.nginx.build import build, declare, drain, drain_host
 from holdfast.engines.edge.nginx.faults import faults
-from holdfast.engines.edge.nginx.inspection import inspections, requests, traffic
 from holdfast.engines.edge.nginx.own_certificate import check_user_files, user_files
-from holdfast.engines.edge.nginx.probes import probes
+from holdfast.engines.edge.nginx.probes import inspections, probes, requests, traffic
 from holdfast.engines.edge.nginx.spec import NginxOptions, check, outage, weaknesses
 from holdfast.engines.edge.nginx.symptoms import SYMPTOMS
 

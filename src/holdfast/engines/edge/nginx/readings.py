@@ -48,6 +48,6 @@ def read_status_page(answer: Answer, certificate: str, is_user_supplied: bool) -
     warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if should_warn else {}
     if answer["headers"].get("x-uploads") == "refused":
         warnings[Code.UPLOADS_REFUSED] = (
-            f"it takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full"
+            f"the edge takes no uploads while its disk is short of inodes, or over {UPLOADS_REFUSED_PERCENT} % full"
         )
     return Reading(State.OK, facts=facts, warnings=warnings)

@@ -3,8 +3,7 @@
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Rules
 from holdfast.engines.files.gluster.build import VOLUMES, build, data_folders, declare, expel, place, rebuild, survive
 from holdfast.engines.files.gluster.faults import faults
-from holdfast.engines.files.gluster.inspection import inspections
-from holdfast.engines.files.gluster.probes import explain_irreplaceable, probes
+from holdfast.engines.files.gluster.probes import explain_irreplaceable, inspections, probes
 from holdfast.engines.files.gluster.spec import FolderOptions, check, new_defaults, outage, weaknesses
 
 component = Component(

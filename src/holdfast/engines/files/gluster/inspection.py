@@ -1,11 +1,7 @@
 """Find out for `holdfast diagnose` whether the shared folder is hanging, slow or full."""
 
-from functools import partial
-
-from holdfast.config.options.folders import mount_point
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
-from holdfast.core.contract.probes import Answer, Call
+from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
+from holdfast.core.contract.probes import Answer
 
 # All access blocks for 3 s after a server dies, so only a longer silence counts as a hang.
 HANG_S, SLOW_LOOKUP_S = 3.5, 0.5
@@ -13,14 +9,7 @@ HANG_S, SLOW_LOOKUP_S = 3.5, 0.5
 FULL_FRACTION = 0.995
 
 
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of the folder as the applications on this host see it."""
-    options = {"mount_point": mount_point(context.layer.name), "timeout_s": HANG_S}
-    collector = Call(f"{__package__}.service.inspection:collect", options)
-    return (Inspection(Stage.FILES, collector, partial(read_folder, host=context.host.name), timeout_s=HANG_S + 1.5),)
-
-
-def read_folder(answer: Answer, host: str) -> Observation:
+def read_lookups(answer: Answer, host: str) -> Observation:
     """Interpret the answer of `service/inspection.py`."""
     name = f"the shared folder on {host}"
     if "hangs" in answer or "failure" in answer:
@@ -34,5 +23,5 @@ def read_folder(answer: Answer, host: str) -> Observation:
             # GlusterFS reports its reserve as used, so the disk itself may not be completely full.
             summary = f"{name} refuses uploads: a disk that stores it is short of {resource}"
             suspects.append(Suspect(Strength.SATURATED, summary, (), "holdfast host exec all -- df -h /var/lib"))
-    figures = (f"{lookup_ms:.1f} ms for a lookup", f"{1 - answer['space']:.0%} available")
+    figures = (f"{lookup_ms:.1f} ms for a lookup", f"{1 - answer['space']:.0%} of its space free")
     return Observation(figures, tuple(suspects))

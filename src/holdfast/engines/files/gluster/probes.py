@@ -3,10 +3,13 @@
 from collections.abc import Mapping
 from functools import partial
 
+from holdfast.config.options.folders import mount_point
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.inspection import Inspection, Stage
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import Probe, Reading, State, command
+from holdfast.core.contract.probes import Call, Probe, Reading, State, call_of, command
 from holdfast.engines.files.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT
+from holdfast.engines.files.gluster.inspection import HANG_S, read_lookups
 from holdfast.engines.files.gluster.readings import read_folder
 
 
@@ -34,3 +37,12 @@ def explain_irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
         if reading.state is not State.OK and not reading.is_full_copy
     ]
     return f"{' and '.join(unhealthy_hosts)} may not have all shared files yet" if unhealthy_hosts else ""
+
+
+def inspections(context: Context) -> tuple[Inspection, ...]:
+    """Return the inspection of the folder as the applications on this host see it."""
+    options = {"mount_point": mount_point(context.layer.name), "timeout_s": HANG_S}
+    collector = Call(f"{__package__}.service.inspection:collect", options)
+    return (
+        Inspection(Stage.FILES, collector, call_of(read_lookups, host=context.host.name), timeout_s=HANG_S + 1.5),
+    )

@@ -45,10 +45,14 @@ def read_folder(output: Output, brick_host: str) -> Reading:
         return Reading(State.DOWN, reason=reason, facts=facts)
     if brick_host and brick_host not in reachable:
         return Reading(State.DEGRADED, reason="this host's copy of the files is unreachable", facts=facts)
+    if answer.get("lacks_inodes"):
+        reason = "this host's copy takes no new files, because its disk has no inodes left"
+        remedy = f"delete files that are not needed; holdfast host exec {brick_host} -- du -x --inodes -d 3 /"
+        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     space_warning = _space_warning(answer.get("used_percent", 0))
     paused_message = HEAL_PAUSED_MESSAGE if answer.get("paused") else ""
     if pending_heals and not unreachable:
-        reason = paused_message or f"{pending_heals} files are being copied to a server that was offline"
+        reason = paused_message or f"{pending_heals} files have yet to be copied to a server that lacks them"
         progress = Progress(remaining=pending_heals, unit="files")
         return Reading(State.STARTING, reason=reason, facts=facts, is_full_copy=True, progress=progress)
     if unreachable:

@@ -2,8 +2,7 @@
 
 from holdfast.core.contract.component import Component, Diagnostics, Membership
 from holdfast.engines.mail.exim.build import SPOOL, build, declare, place
-from holdfast.engines.mail.exim.inspection import inspections
-from holdfast.engines.mail.exim.probes import probes
+from holdfast.engines.mail.exim.probes import inspections, probes
 
 component = Component(
     name="exim",

@@ -1,21 +1,13 @@
 """Report undelivered mail to `holdfast diagnose`, which shows it long before `holdfast status` warns about it."""
 
 import json
-from functools import partial
 
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
+from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
 from holdfast.core.contract.hooks.log_templates import mask_values
-from holdfast.core.contract.probes import Answer, command
-from holdfast.engines.mail.senders import PROGRAM
+from holdfast.core.contract.probes import Answer
 
 # Mail is reported once it has waited this long. A working mail service accepts a mail within seconds.
 REPORT_AFTER_S = 10
-
-
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of this host's queues."""
-    return (Inspection(Stage.OUTSIDE, command(PROGRAM, "status"), partial(read_queues, host=context.host.name)),)
 
 
 def read_queues(answer: Answer, host: str) -> Observation:

@@ -2,7 +2,7 @@
 
 from holdfast.core.contract.context import Context, Drain, Neighbour
 from holdfast.core.contract.parts import Directory, File, Package, Part, running_unit
-from holdfast.core.contract.programs import LIBRARY, launcher_file, probes_file
+from holdfast.core.contract.programs import LIBRARY, launcher_file, probes_file, scopes_file
 from holdfast.core.contract.templates import render
 from holdfast.engines.metrics.prometheus.rules import DEFAULT_INTERVAL_S
 
@@ -17,6 +17,7 @@ def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) ->
         Package("python3"),
         Directory(LIBRARY),
         probes_file(neighbours),
+        scopes_file(neighbours),
         launcher_file(PROGRAM, "prometheus members"),
         File(f"/etc/systemd/system/{SERVICE}", _render_unit("members.service")),
         *running_unit(TIMER, _render_unit("members.timer")),

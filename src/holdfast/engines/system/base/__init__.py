@@ -2,8 +2,7 @@
 
 from holdfast.core.contract.component import Component, Diagnostics, on_all_hosts
 from holdfast.engines.system.base.build import build
-from holdfast.engines.system.base.inspection import inspections, log_files
-from holdfast.engines.system.base.probes import probes
+from holdfast.engines.system.base.probes import inspections, log_files, probes
 from holdfast.engines.system.base.symptoms import SYMPTOMS
 
 component = Component(

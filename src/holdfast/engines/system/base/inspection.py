@@ -1,12 +1,10 @@
 """Interpret the load of a host for `holdfast diagnose`: which resource is scarce, and who uses it."""
 
 from collections.abc import Iterator
-from functools import partial
 from typing import NamedTuple
 
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
-from holdfast.core.contract.probes import Answer, Call
+from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
+from holdfast.core.contract.probes import Answer
 
 # Two thresholds for the percentage of time in which processes wait for a resource (pressure stall information).
 # At the first the wait is unusual, and at the second the resource is saturated.
@@ -32,28 +30,19 @@ class _Resource(NamedTuple):
     ps_sort_key: str
 
 
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of the whole host."""
-    peers = {host.address: host.name for host in context.peers if host != context.host}
-    collect = Call(f"{__package__}.service.inspection:collect", {"peers": peers})
-    return (Inspection(Stage.HOST, collect, partial(read_host_load, host=context.host.name)),)
-
-
-def log_files(_context: Context) -> tuple[str, ...]:
-    """Return the usual places of error logs that bypass the journal."""
-    return ("/var/log/*err*.log", "/var/log/*/*err*.log", "/var/log/php*.log")
-
-
 def read_host_load(answer: Answer, host: str) -> Observation:
     """Read the measurements of `service/inspection.py`."""
     pressure = answer["pressure"]
     summary = f"wait cpu {pressure['cpu']}% mem {pressure['memory']}% io {pressure['io']}%"
+    if pressure["cpu"] >= PRESSURE_PERCENT["cpu"][0]:
+        summary += f" (most used by {_name_process(answer['top']['cpu'])})"
     suspects = (
         *_find_full_disks(answer, host),
         *_find_pressure(answer, host),
         *_find_unit_limits(answer, host),
         *_find_stuck_processes(answer, host),
         *_find_network_limits(answer, host),
+        *_find_black_holes(answer, host),
     )
     return Observation((summary,), suspects)
 
@@ -127,8 +116,11 @@ def _find_stuck_processes(answer: Answer, host: str) -> Iterator[Suspect]:
         summary = (
             f"{_name_process(process)} on {host} has {process['count']} open files; its limit is {process['limit']}"
         )
-        command = f"holdfast host exec {host} -- systemctl cat {process['unit']}"
-        yield Suspect(Strength.SATURATED, summary, next_command=command)
+        command = f"holdfast host exec {host} -- systemctl restart {process['unit']}"
+        # A process that leaks descriptors closes a few now and then, so it may be just below its limit.
+        is_exhausted = process["limit"] - process["count"] <= 3 and process["unit"].endswith(".service")
+        evidence = ("a restart frees them; if they pile up again, the program does not close what it opens",)
+        yield Suspect(Strength.DECISIVE if is_exhausted else Strength.SATURATED, summary, evidence, command)
 
 
 def _find_network_limits(answer: Answer, host: str) -> Iterator[Suspect]:
@@ -145,7 +137,7 @@ def _find_network_limits(answer: Answer, host: str) -> Iterator[Suspect]:
     # A loss of 100 % is not reported: that peer is down, or ignores pings.
     if lossy := {peer: share for peer, share in answer["loss_shares"].items() if HIGH_LOSS_SHARE <= share < 1}:
         shares = ", ".join(f"{share * 100:.0f} % to {peer}" for peer, share in sorted(lossy.items()))
-        strength = Strength.DECISIVE if len(lossy) == len(answer["loss_shares"]) else Strength.WEAK
+        strength = Strength.DECISIVE if len(lossy) == len(answer["loss_shares"]) else Strength.SATURATED
         yield Suspect(strength, f"the network loses packets: pings from {host} lose {shares}", next_command=command)
     sent, resent = answer["segments"]
     if resent >= max(10, sent / 20):
@@ -154,6 +146,21 @@ def _find_network_limits(answer: Answer, host: str) -> Iterator[Suspect]:
     for server in answer["silent_dns"]:
         summary = f"the DNS server {server} did not answer a test query from {host}"
         yield Suspect(Strength.WEAK, summary, next_command=f"holdfast host exec {host} -- cat /etc/resolv.conf")
+
+
+def _find_black_holes(answer: Answer, host: str) -> Iterator[Suspect]:
+    """Yield a suspect if large packets vanish without an error message. Handshakes and pings then still work."""
+    # A peer that answers no packet is down, or ignores pings.
+    limits = {peer: size for peer, (size, needed) in sorted(answer["packet_bytes"].items()) if 0 < size < needed}
+    if limits:
+        summary = (
+            f"large packets between {host} and {', '.join(limits)} vanish, while those of {min(limits.values())} "
+            "bytes arrive: the network's MTU is too small"
+        )
+        advice = f"lower the MTU of {host} to {min(limits.values())}, or ask the provider: ip link shows the MTU"
+        # If all peers are affected, the fault is at this host. Otherwise it is on a link, or at the peer.
+        strength = Strength.DECISIVE if len(limits) == len(answer["packet_bytes"]) else Strength.SLOWING
+        yield Suspect(strength, summary, next_command=advice)
 
 
 def _name_process(process: Answer) -> str:

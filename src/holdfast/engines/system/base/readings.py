@@ -95,6 +95,9 @@ def _is_full(disk: _Disk) -> bool:
 
 def _describe_disk(disk: _Disk) -> str:
     level = "full" if _is_full(disk) else "nearly full"
+    if disk.inodes_percent > disk.space_percent:
+        usage = f"{disk.inodes_percent} % of its inodes are used, and only {disk.space_percent} % of its space"
+        return f"the disk of {disk.mount} is {level}: it has too many files ({usage})"
     usage = f"{disk.space_percent} % of its space, {disk.inodes_percent} % of its inodes used"
     return f"the disk of {disk.mount} is {level}: {disk.free_mb} MB left ({usage})"
 

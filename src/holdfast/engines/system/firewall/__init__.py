@@ -2,9 +2,8 @@
 
 from holdfast.core.contract.component import Component, Diagnostics, Releases, on_all_hosts
 from holdfast.engines.system.firewall.build import build, render_build_table
-from holdfast.engines.system.firewall.inspection import inspections
 from holdfast.engines.system.firewall.lockout import declare
-from holdfast.engines.system.firewall.probes import probes
+from holdfast.engines.system.firewall.probes import inspections, probes
 
 component = Component(
     name="firewall",

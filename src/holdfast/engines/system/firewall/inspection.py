@@ -1,21 +1,12 @@
 """Find packet-dropping rules that other programs have installed. Such rules apply in addition to Holdfast's own."""
 
 import re
-from functools import partial
 
-from holdfast.core.contract.context import Context
-from holdfast.core.contract.hooks.inspection import Inspection, Observation, Stage, Strength, Suspect
-from holdfast.core.contract.probes import Answer, command
-from holdfast.engines.system.firewall.build import NFT
+from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
+from holdfast.core.contract.probes import Answer
 
 _TABLE = re.compile(r"^table (\w+ \S+) \{$(.*?)^\}", re.MULTILINE | re.DOTALL)
 _BLOCKING_RULE = re.compile(r"\b(?:drop|reject)\b", re.IGNORECASE)
-
-
-def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of the kernel's rules."""
-    collector = command(NFT, "--terse", "--stateless", "list", "ruleset")
-    return (Inspection(Stage.HOST, collector, partial(read_foreign_rules, host=context.host.name)),)
 
 
 def read_foreign_rules(answer: Answer, host: str) -> Observation:

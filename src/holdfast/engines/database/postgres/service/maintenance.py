@@ -8,6 +8,7 @@ FACTS is the file with this member's settings. INDEX is its index in the list of
 4. Records which installed extensions have no package on this host, for `holdfast status`.
 5. Switches over to a healthy replica if this member leads and its data is corrupt.
 6. Records which ID columns are closest to running out of values (`keys.py`).
+7. Creates the view of statements' totals in the database `postgres`, where no application's dump includes it.
 """
 
 import json
@@ -36,6 +37,10 @@ STAGGER_S = 4.0
 TIMEOUT_S = 30.0
 # A restore that is still running switches strict mode off by itself within this time.
 STRICT_MODE_TIMEOUT_S = 120.0
+# A commit that a failover loses is made again by the next leader, so it need not wait for a replica.
+STATEMENTS_VIEW_SQL = (
+    "SET synchronous_commit = local; CREATE EXTENSION IF NOT EXISTS pg_stat_statements SCHEMA public;"
+)
 
 
 def main(facts_path: str, member_index: str) -> None:
@@ -59,6 +64,9 @@ def main(facts_path: str, member_index: str) -> None:
             # Extensions are checked only on a healthy member: opening every database could delay a rebuild.
             report = {"unavailable": list_unavailable_extensions(facts)}
             files.replace(Path(facts.maintenance_dir, "extensions"), json.dumps(report) + "\n")
+            if status.get("role") == "primary":
+                with log_and_continue():
+                    member_sql(facts, STATEMENTS_VIEW_SQL, TIMEOUT_S)
             report_keys(facts)
         elif is_rebuild_candidate(facts, status):
             rebuild_if_stuck(facts, api, float(member_index) * STAGGER_S)

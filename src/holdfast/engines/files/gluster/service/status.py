@@ -36,6 +36,8 @@ def read_status() -> dict[str, object]:
             "synchronous": not durability.needs_attribute(brick),
         }
         report |= {"scrub": scrubbing.summarize_scrubs(), "used_percent": used_percent(brick)}
+        usage = os.statvfs(brick)
+        report["lacks_inodes"] = usage.f_files > 0 and usage.f_favail <= 10
     return report
 
 

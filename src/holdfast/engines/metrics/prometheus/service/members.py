@@ -6,12 +6,16 @@ TEXTFILE receives the metrics for the node exporter.
 import json
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
+from holdfast.core.contract.hooks.inspection import SCOPES_FILE
 from holdfast.core.contract.probes import PROBES_FILE, SEVERITY, Reading, State
 from holdfast.host import files
 from holdfast.host.health import collect_readings
+from holdfast.host.probe_runner import load_function, run_probes
 
 # The value of the state metric for a member whose reading is not available.
 UNAVAILABLE = -1
@@ -23,28 +27,43 @@ def format_metrics(member_readings: Mapping[str, Reading], is_vital: Mapping[str
     for member, reading in member_readings.items():
         labels = {"member": member, "vital": str(is_vital[member]).lower()}
         # A state's value is its rank by severity.
-        yield format_sample("state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
+        yield format_sample(
+            "member_state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE
+        )
         if reading.role:
-            yield format_sample("role", labels | {"role": reading.role})
+            yield format_sample("member_role", labels | {"role": reading.role})
         if reading.state is not State.OK:
             yield format_sample(
-                "reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy}
+                "member_reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy}
             )
         for code, text in reading.warnings.items():
-            yield format_sample("warning", labels | {"code": code.name, "warning": text})
+            yield format_sample("member_warning", labels | {"code": code.name, "warning": text})
         for name, fact in reading.facts.items():
             if NUMBER.fullmatch(fact):
-                yield format_sample("fact", labels | {"fact": name}, fact)
+                yield format_sample("member_fact", labels | {"fact": name}, fact)
 
 
-def format_sample(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
-    """Return one sample in Prometheus's text format."""
+def format_sample(name: str, labels: Mapping[str, str], value: float | str = 1) -> str:
+    """Return one sample of the metric holdfast_NAME in Prometheus's text format."""
     printable_labels = {
         key: "".join(character if character.isprintable() else " " for character in text)
         for key, text in labels.items()
     }
     label_text = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in printable_labels.items())
-    return f"holdfast_member_{name}{{{label_text}}} {value}\n"
+    return f"holdfast_{name}{{{label_text}}} {value}\n"
+
+
+def format_statements(scopes: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the totals of the statements that have taken the most time on this host's databases."""
+    for scope in scopes:
+        for inspection in (each for each in scope["inspections"] if each["is_for_metrics"]):
+            answer = run_probes([inspection | {"key": "totals"}], scale_timeout=False)["totals"]
+            # A server that is down, or keeps no totals, has no samples.
+            with suppress(ValueError, KeyError):
+                for totals in load_function(inspection["read"])(answer).statements:
+                    labels = {"member": scope["component"], "database": totals.database, "statement": totals.text}
+                    yield format_sample("statement_seconds_total", labels, totals.total_s)
+                    yield format_sample("statement_calls_total", labels, totals.calls)
 
 
 def list_problems(member_readings: Mapping[str, Reading]) -> list[str]:
@@ -73,3 +92,7 @@ def main(probes_path: str, textfile_path: str) -> None:
 
 if __name__ == "__main__":
     main(PROBES_FILE, sys.argv[1])
+    # During an update, this program arrives before that file.
+    with suppress(FileNotFoundError):
+        samples = format_statements(json.loads(Path(SCOPES_FILE).read_text()))
+        files.replace(Path(sys.argv[1]).with_name("statements.prom"), "".join(samples))

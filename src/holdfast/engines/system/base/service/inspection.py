@@ -2,13 +2,15 @@
 
 import os
 import re
+import secrets
 import socket
 import struct
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +24,12 @@ _DNS_QUERY = bytes.fromhex("4846 0100 0001 0000 0000 0000 00 0002 0001")
 _DNS_TIMEOUT_S = 0.8
 _ECHO_COUNT, _ECHO_INTERVAL_S, _ECHO_TIMEOUT_S = 40, 0.01, 0.3
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0
+# The sizes of test packets: the smallest ping, and the MTUs that tunnels and providers commonly have.
+_PING_BYTES, _PACKET_BYTES, _TRIES_OF_A_SIZE = 28, (576, 1200, 1280, 1300, 1350, 1400, 1420, 1450, 1480, 1500), 3
+# The headers of IP and of TCP with timestamps.
+_HEADER_BYTES = 52
+# Linux's socket options that Python's module lacks.
+_IP_MTU_DISCOVER, _IP_PMTUDISC_DO, _IP_MTU, _SO_RCVBUFFORCE = 10, 2, 14, 33
 
 
 def collect(peers: Mapping[str, str]) -> Data:
@@ -32,9 +40,11 @@ def collect(peers: Mapping[str, str]) -> Data:
     segments_before = _read_segment_counts()
     before = _read_unit_counters()
     servers = re.findall(r"(?m)^nameserver\s+(\S+)", _read(Path("/etc/resolv.conf")))[:3]
-    with ThreadPoolExecutor() as pool:
+    connections = load.read_connections()
+    with ThreadPoolExecutor(max_workers=3 + 2 * len(peers)) as pool:
         dns_answers = pool.map(_is_answering, servers)
         loss_shares = pool.map(measure_loss, peers)
+        packet_sizes = pool.map(partial(measure_packet_sizes, connections=connections), peers)
         processes = load.sample_processes()
         units = _read_unit_counters()
     for name, counters in units.items():
@@ -53,8 +63,9 @@ def collect(peers: Mapping[str, str]) -> Data:
         "disks": list(_read_disks()),
         "conntrack": [int(text or 0) for text in conntrack],
         "segments": [now - earlier for now, earlier in zip(_read_segment_counts(), segments_before, strict=True)],
-        "round_trips_ms": _read_round_trips(peers),
+        "round_trips_ms": _read_round_trips(peers, connections),
         "loss_shares": dict(zip(peers.values(), loss_shares, strict=True)),
+        "packet_bytes": dict(zip(peers.values(), packet_sizes, strict=True)),
         "silent_dns": [server for server, answers in zip(servers, dns_answers, strict=True) if not answers],
     }
 
@@ -142,28 +153,65 @@ def _read_segment_counts() -> tuple[int, int]:
 
 def measure_loss(address: str) -> float:
     """Return the share of ICMP echo requests to an IPv4 address that get no reply; 1 if none can be sent."""
-    identifier, answered = os.getpid() & 0x7FFF, set[bytes]()
+    return 1 - len(_ping(address, [_PING_BYTES] * _ECHO_COUNT)) / _ECHO_COUNT
+
+
+def measure_packet_sizes(address: str, connections: Sequence[load.Connection]) -> tuple[int, int]:
+    """Return the size of the largest test packet that an address answers, and of the largest that TCP sends there.
+
+    The second is below the MTU if a router lowers the segment size, which makes a narrow path harmless.
+    """
+    segments = [each.segment_bytes for each in connections if each.peer.rpartition(":")[0] == address]
+    tcp_bytes = max(segments, default=0) + _HEADER_BYTES
+    needed = min(tcp_bytes, _read_path_mtu(address))
+    sizes = [*(size for size in _PACKET_BYTES if size < needed), needed]
+    largest = max(_ping(address, sizes * _TRIES_OF_A_SIZE), default=0)
+    if 0 < largest < needed:
+        # On a link that loses packets at random, a few tries prove nothing.
+        largest = max(_ping(address, [needed] * _ECHO_COUNT), default=largest)
+    # A router that reports its limit has lowered the path's MTU by now, and TCP follows it.
+    return largest, min(needed, _read_path_mtu(address))
+
+
+def _read_path_mtu(address: str) -> int:
+    """Return the MTU of the route to an address; 0 if there is no route. This sends nothing."""
+    with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connection:
+        connection.connect((address, 9))
+        return connection.getsockopt(socket.IPPROTO_IP, _IP_MTU)
+    return 0
+
+
+def _ping(address: str, sizes: Sequence[int]) -> list[int]:
+    """Send an ICMP echo request of each size, unfragmented, and return the sizes of those that were answered."""
+    identifier, answered = secrets.randbits(15), set[int]()
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as echo_socket:
+        echo_socket.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _IP_PMTUDISC_DO)
+        # The socket gets a copy of every ICMP packet from that peer. With a full buffer, replies would seem lost.
+        echo_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**20)
+        with suppress(PermissionError):
+            echo_socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 2**20)
         echo_socket.connect((address, 0))
-        for sequence in range(_ECHO_COUNT):
+        for sequence, size in enumerate(sizes):
             # The checksum (RFC 792) is the complement of the sum of the other 16-bit words. This sum cannot overflow.
             checksum = ~((_ECHO_REQUEST << 8) + identifier + sequence) & 0xFFFF
-            echo_socket.send(struct.pack("!BBHHH", _ECHO_REQUEST, 0, checksum, identifier, sequence))
+            header = struct.pack("!BBHHH", _ECHO_REQUEST, 0, checksum, identifier, sequence)
+            # The kernel refuses a packet once a router has reported a smaller MTU.
+            with suppress(OSError):
+                echo_socket.send(header + bytes(max(size - _PING_BYTES, 0)))
             time.sleep(_ECHO_INTERVAL_S)
         echo_socket.settimeout(_ECHO_TIMEOUT_S)
-        # A raw socket also receives the peer's own echo requests, so limit the number of packets to read.
-        for _ in range(4 * _ECHO_COUNT):
-            # The ICMP header is the last 8 bytes, because the requests have no payload.
-            message = echo_socket.recv(1500)[-8:]
-            if message[0] == _ECHO_REPLY and int.from_bytes(message[4:6]) == identifier:
-                answered.add(message)
-    return 1 - len(answered) / _ECHO_COUNT
+        for _ in range(20 * _ECHO_COUNT):
+            # The ICMP header follows the 20 bytes of the IP header.
+            kind, _, _, reply_identifier, sequence = struct.unpack_from("!BBHHH", echo_socket.recv(64), 20)
+            if kind == _ECHO_REPLY and reply_identifier == identifier:
+                answered.add(sequence)
+    return [size for sequence, size in enumerate(sizes) if sequence in answered]
 
 
-def _read_round_trips(peers: Mapping[str, str]) -> dict[str, float]:
+def _read_round_trips(peers: Mapping[str, str], connections: Sequence[load.Connection]) -> dict[str, float]:
     """Return the round-trip time to each peer. The fastest connection counts: delayed ACKs slow the others."""
     times_ms: dict[str, list[float]] = {}
-    for connection in load.read_connections():
+    for connection in connections:
         if (host := peers.get(connection.peer.rpartition(":")[0])) and connection.round_trip_ms is not None:
             times_ms.setdefault(host, []).append(connection.round_trip_ms)
     return {host: min(values) for host, values in times_ms.items() if len(values) >= 3}

@@ -7,6 +7,8 @@ differ only in their values.
 
 No rule here is specific to one fault. A lead weighs more if it was measured directly, lies at a later stage, or began
 close to the onset. The small numbers that are added to weights only rank leads of similar strength.
+
+Servers use this module too, so it imports only the standard library.
 """
 
 import re
@@ -15,6 +17,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from holdfast.common.grouping import group_by_key
+from holdfast.common.text import format_list
 from holdfast.core.contract.hooks.diagnosis import (
     DECISIVE,
     EFFECT,
@@ -28,14 +31,12 @@ from holdfast.core.contract.hooks.diagnosis import (
     Verdict,
     rank_leads,
 )
-from holdfast.core.contract.hooks.inspection import Stage, Strength
+from holdfast.core.contract.hooks.inspection import Place, Stage, Strength
 from holdfast.core.contract.hooks.log_templates import Severity
 from holdfast.core.contract.hooks.traffic import Traffic
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading, State
-from holdfast.core.design.design import Design
-from holdfast.core.status.status import UNREACHABLE
-from holdfast.features.diagnose.examination import (
+from holdfast.core.status.examination import (
     CHANGE_HORIZON_S,
     DEFAULT_ONSET_AGE_S,
     ONSET_MARGIN_S,
@@ -43,7 +44,14 @@ from holdfast.features.diagnose.examination import (
     Examination,
     LogSummary,
 )
-from holdfast.features.diagnose.symptom import COINCIDENCE_S, MISMATCH_PENALTY, Symptom, find_symptom
+from holdfast.core.status.remedies import (
+    REASON_CODES,
+    advise_on_silent_hosts,
+    advise_on_warning,
+    has_lost_majority,
+    name_host,
+)
+from holdfast.core.status.symptom import COINCIDENCE_S, MISMATCH_PENALTY, Symptom, find_symptom
 
 # The weight of a change made at the onset. A decisive measurement outweighs it only if its stage is past the router.
 CHANGE_AT_ONSET = DECISIVE + Stage.ROUTER
@@ -51,10 +59,19 @@ CHANGE_AT_ONSET = DECISIVE + Stage.ROUTER
 NEW_LOAD = SICK_SERVICE - 4
 # While no request is affected, a weak suspect is mentioned only if it has lasted this long.
 LASTING_S = 10.0
+# The weight of a host on which several services fail together. It outweighs each of them, but no measurement of why.
+SICK_HOST = SICK_SERVICE + Stage.FILES + 1
+# A release is mentioned if it went live at most this long before the onset. A rare page shows its fault late.
+RELEASE_HORIZON_S = 6 * 3600
 
-_WEIGHTS_BY_STRENGTH = {Strength.DECISIVE: DECISIVE, Strength.SATURATED: SATURATED, Strength.WEAK: UNUSUAL}
+_WEIGHTS_BY_STRENGTH = {
+    Strength.DECISIVE: DECISIVE,
+    Strength.SLOWING: SICK_SERVICE,
+    Strength.SATURATED: SATURATED,
+    Strength.WEAK: UNUSUAL,
+}
 _REMEDIES = {
-    "release": "holdfast release rollback --app {component}",
+    "release": "holdfast release rollback --app {application}",
     "drift": "holdfast check drift shows the change; holdfast apply undoes it",
     "override": "remove that file, then run systemctl daemon-reload and restart the unit",
 }
@@ -73,25 +90,31 @@ _HANG_UP = re.compile(
 )
 
 
-def weigh_leads(design: Design, examination: Examination) -> Verdict:
+def weigh_leads(examination: Examination) -> Verdict:
     """Return the most likely cause, if any lead weighs enough, and the other leads in order of relevance."""
-    traffic = examination.status.traffic
-    symptom = find_symptom(design, examination)
+    traffic = examination.traffic
+    symptom = find_symptom(examination)
     leads = _merge_hosts(
         (
+            *_weigh_silent_hosts(symptom, examination),
             *_weigh_members(symptom, examination),
+            *_weigh_sick_hosts(symptom, examination),
             *_weigh_suspects(symptom, examination),
             *_weigh_logs(symptom, examination.logs),
             *_weigh_changes(symptom, examination),
             *_weigh_surges(symptom, traffic),
             *_weigh_refusals(traffic),
-            *_weigh_unreachable_vip(design, traffic),
+            *_weigh_unreachable_vip(traffic),
         )
     )
     has_affected_requests = any(application.shared_troubles for application in traffic)
     min_cause_weight = EFFECT - MISMATCH_PENALTY if has_affected_requests else EFFECT
     cause = leads.pop(0) if leads and leads[0].weight >= min_cause_weight else None
-    return Verdict(cause, tuple(sorted(leads, key=_is_effect)), symptom.components)
+    release = _find_preceding_release(symptom, examination)
+    if release and cause and cause.summary == release.summary:
+        release = None
+    others = (lead for lead in leads if not release or lead.summary != release.summary)
+    return Verdict(cause, tuple(sorted(others, key=_is_effect)), symptom.components, release)
 
 
 def _is_effect(lead: Lead) -> bool:
@@ -113,50 +136,95 @@ def _merge_hosts(leads: Iterable[Lead]) -> list[Lead]:
     ]
 
 
+def _weigh_silent_hosts(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    """Yield one lead for the hosts that do not answer.
+
+    The cluster can serve without one host. If requests keep failing, they probably do so for another reason.
+    """
+    if not (silent_hosts := sorted(examination.silent_hosts)):
+        return
+    other_hosts = {member.host for member, _ in examination.members}
+    if symptom.onset_age_s is None or has_lost_majority(silent_hosts, other_hosts):
+        weight = HOST_DOWN
+    else:
+        weight = DECISIVE - 1 if symptom.is_slow or symptom.onset_age_s <= COINCIDENCE_S else NEW_ERROR
+    summary = f"host {silent_hosts[0]} does not answer"
+    evidence = (examination.silent_hosts[silent_hosts[0]],)
+    advice = advise_on_silent_hosts(silent_hosts, other_hosts, examination.has_sites)
+    yield Lead(weight, "member", Stage.HOST, tuple(silent_hosts), summary, evidence, advice)
+
+
 def _weigh_members(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
-    status = examination.status
-    for violation in status.violations:
+    for violation in examination.violations:
         command = "keep the evidence before anything is changed: holdfast status -o json"
         yield Lead(UNSAFE, "member", Stage.DATABASE, (), f"SAFETY VIOLATED: {violation}", (), command)
-    for member, reading in status.members:
+    for member, reading in examination.members:
         stage, hosts = symptom.stage_of(member.component), (member.host,)
-        if reading.facts == UNREACHABLE:
-            command = f"check the power and the network of {member.host}; see holdfast runbook"
-            summary = f"host {member.host} does not answer"
-            yield Lead(_weigh_lost_host(symptom), "member", Stage.HOST, hosts, summary, (reading.reason,), command)
-        elif reading.state is not State.OK:
+        if reading.state is not State.OK:
             # Quote the log only if a cause was found on the host, such as a stopped unit. Otherwise the line may be
             # minutes old, and `_weigh_logs` reports the current errors.
             reason, _, log_line = reading.reason.partition("; its log says: ")
             quote = log_line if reading.has_cause else ""
             summary = f"{member.name} is {reading.state}: {reason}" + (f"; its log says: {quote}" if quote else "")
             weight = _weigh_member(symptom, examination, member, reading)
-            yield Lead(weight, "member", stage, hosts, summary, (), reading.remedy)
+            yield Lead(weight, "member", stage, hosts, summary, (), name_host(reading.remedy, member.host))
+        elif symptom.onset_age_s is None:
+            # These warnings explain why the cluster is not healthy, but they explain no failed request.
+            for code in (code for code in reading.warnings if code in REASON_CODES):
+                summary = f"{member.component} on {member.host}: {reading.warnings[code]}"
+                yield Lead(EFFECT, "member", stage, hosts, summary, (), advise_on_warning(code))
 
 
-def _weigh_lost_host(symptom: Symptom) -> int:
-    """Return the weight of an unreachable host.
+def _weigh_sick_hosts(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
+    """Yield a lead for the only host on which several services suffer, if nothing on it explains that.
 
-    The cluster can serve without one host. If requests keep failing, they probably do so for another reason.
+    Services that do not depend on each other rarely fail together, unless their host or its network is at fault.
     """
-    if symptom.onset_age_s is None:
-        return HOST_DOWN
-    return DECISIVE - 1 if symptom.is_slow or symptom.onset_age_s <= COINCIDENCE_S else NEW_ERROR
+    sick = [
+        (member, reading)
+        for member, reading in examination.members
+        if reading.state in (State.DOWN, State.DEGRADED) and _stands_alone(symptom.places[member.component])
+    ]
+    hosts = {member.host for member, _ in sick}
+    if len(sick) < 2 or len(hosts) > 1 or len({member.host for member, _ in examination.members}) < 2:
+        return
+    if examination.silent_hosts or any(reading.has_cause for _, reading in sick):
+        return
+    host, names = hosts.pop(), format_list([member.component for member, _ in sick], limit=5)
+    summary = f"{names} suffer together on {host}, and on no other host: that points to {host} or its network"
+    measured = [
+        suspect
+        for member, stage, observation in examination.observations
+        for suspect in observation.suspects
+        if member.host == host and stage is Stage.HOST
+    ]
+    measured.sort(key=lambda suspect: -suspect.strength)
+    evidence = (*(suspect.summary for suspect in measured[:2]), f"{sick[0][0].name}: {sick[0][1].reason}")
+    command = measured[0].next_command if measured else f"holdfast logs --host {host} --level warning --since 15m"
+    # The other hosts serve meanwhile, so this explains errors only if requests wait for this host, or run on it.
+    servers = {name for each in examination.traffic for trouble in each.shared_troubles for name in trouble.servers}
+    weight = SICK_HOST if symptom.is_slow or servers <= {host} else EFFECT + Stage.HOST
+    yield Lead(weight, "member", Stage.HOST, (host,), summary, evidence, command)
+
+
+def _stands_alone(place: Place) -> bool:
+    """Return whether a component is a store, whose health depends on no other service of its host."""
+    return place.is_dcs or Stage.ROUTER < place.stage < Stage.HOST
 
 
 def _weigh_member(symptom: Symptom, examination: Examination, member: Member, reading: Reading) -> int:
-    status = examination.status
-    engine, stage = symptom.design.components[member.component], symptom.stage_of(member.component)
+    place = symptom.places[member.component]
+    stage = place.stage
     has_healthy_leader = any(
-        other.component == member.component and peer.state is State.OK and peer.role in engine.leading.roles
-        for other, peer in status.members
+        other.component == member.component and peer.state is State.OK and peer.role in place.leading_roles
+        for other, peer in examination.members
     )
     # An unknown state proves nothing, because a probe times out whenever its host is busy.
     is_certain = reading.state in (State.DOWN, State.DEGRADED) and not reading.minor_failed_units
-    has_lost_peer = reading.state is State.DEGRADED and any(peer.facts == UNREACHABLE for _, peer in status.members)
+    has_lost_peer = reading.state is State.DEGRADED and bool(examination.silent_hosts)
     # The edge, applications and routers also fail whenever a service that they depend on fails, so their failure
     # counts as independent only if a cause was found on their host.
-    is_independent = reading.has_cause or ((stage > Stage.ROUTER or engine.kind == "dcs") and not has_lost_peer)
+    is_independent = reading.has_cause or ((stage > Stage.ROUTER or place.is_dcs) and not has_lost_peer)
     if not (is_certain and is_independent):
         # An application or edge that is degraded, but not down, usually has a fault of its own.
         is_own_fault = is_certain and stage <= Stage.APPLICATION and reading.state is State.DEGRADED
@@ -164,6 +232,9 @@ def _weigh_member(symptom: Symptom, examination: Examination, member: Member, re
     elif has_healthy_leader and symptom.onset_age_s and not _has_failed_at_onset(symptom, examination, member):
         # The component still has a healthy leader, so this member's failure hardly affects requests.
         weight = EFFECT + stage
+    elif has_healthy_leader and symptom.onset_age_s and not reading.has_cause:
+        # A replica that failed at the onset may be a victim too.
+        weight = SICK_SERVICE - 1
     else:
         weight = SICK_SERVICE + stage
     return weight - symptom.penalty_for(member.component)
@@ -182,11 +253,13 @@ def _has_failed_at_onset(symptom: Symptom, examination: Examination, member: Mem
 
 def _weigh_suspects(symptom: Symptom, examination: Examination) -> Iterator[Lead]:
     """Yield the suspects: the possible causes that the components' own measurements have found."""
-    for member, inspection, observation in examination.observations:
+    for member, inspected_stage, observation in examination.observations:
         for suspect in observation.suspects:
-            stage = inspection.stage if suspect.stage is None else suspect.stage
+            stage = inspected_stage if suspect.stage is None else suspect.stage
             weight = _WEIGHTS_BY_STRENGTH[suspect.strength]
-            if suspect.strength is Strength.SATURATED:
+            if suspect.strength is Strength.SLOWING and not symptom.is_slow:
+                weight = SATURATED
+            if suspect.strength in (Strength.SATURATED, Strength.SLOWING):
                 if stage <= Stage.APPLICATION:
                     # A queue at the application is usually the effect of a slow service that it depends on.
                     weight = EFFECT
@@ -236,6 +309,7 @@ def _sum_over_hosts(logs: list[LogSummary]) -> LogSummary:
     return replace(
         max(logs, key=lambda log: log.count),
         count=sum(log.count for log in logs),
+        moment_count=max(log.moment_count for log in logs),
         first_age_s=max(log.first_age_s for log in logs),
         last_age_s=min(log.last_age_s for log in logs),
         earlier_rate=sum(log.earlier_rate for log in logs),
@@ -246,16 +320,17 @@ def _sum_over_hosts(logs: list[LogSummary]) -> LogSummary:
 def _is_novel(symptom: Symptom, log: LogSummary) -> bool:
     """Return whether a template is new, much more frequent than before the onset, or back after a long pause."""
     period_s = (symptom.onset_age_s or DEFAULT_ONSET_AGE_S) + ONSET_MARGIN_S
-    rate = log.count / period_s
+    # Lines that come together, as those of a job do on all hosts, are one event.
+    event_rate = log.moment_count / period_s
     if log.pause_s is None:
         # No such line was found before the onset. That is significant only if enough of the earlier log was read:
-        # five minutes, or enough to expect two such lines at the present rate.
-        return log.baseline_s >= 300 or log.baseline_s * rate >= 2
-    # At the present rate, at least four lines would have been logged during the pause.
-    has_resumed = log.pause_s >= 20 and log.pause_s * rate >= 4
-    is_more_frequent = rate >= 4 * log.earlier_rate
+        # five minutes, or enough to expect two such events at the present rate.
+        return log.baseline_s >= 300 or log.baseline_s * event_rate >= 2
+    # At the present rate, at least four events would have been logged during the pause.
+    has_resumed = log.pause_s >= 20 and log.pause_s * event_rate >= 4
+    is_more_frequent = log.count / period_s >= 4 * log.earlier_rate
     was_long_absent = log.pause_s >= 10 * period_s
-    return (log.count >= 3 and (has_resumed or is_more_frequent)) or was_long_absent
+    return (log.moment_count >= 3 and (has_resumed or is_more_frequent)) or was_long_absent
 
 
 def _weigh_log(symptom: Symptom, log: LogSummary, stage: Stage) -> int | None:
@@ -312,11 +387,35 @@ def _weigh_changes(symptom: Symptom, examination: Examination) -> Iterator[Lead]
             weight = (EFFECT + 2 if onset_age_s and before_onset_s <= CHANGE_HORIZON_S else UNUSUAL) - penalty
         else:
             weight = -round(abs(before_onset_s))
-        subject = f"{change.component}: " if change.kind == "release" else ""
-        stage, summary = symptom.stage_of(change.component), subject + change.description
         timing = ("the trouble began at about the same time",) if is_at_onset else ()
-        remedy = _REMEDIES.get(change.kind, "holdfast show history").format(component=change.component)
-        yield Lead(weight, "change", stage, (change.host,), summary, (*timing, *effects[:2]), remedy, change.age_s)
+        yield _describe_change(symptom, change, weight, (*timing, *effects[:2]))
+
+
+def _describe_change(symptom: Symptom, change: Change, weight: int, evidence: tuple[str, ...] = ()) -> Lead:
+    application = symptom.places[change.component].application if change.kind == "release" else ""
+    summary = f"{application}: {change.description}" if application else change.description
+    remedy = _REMEDIES.get(change.kind, "holdfast show history").format(application=application)
+    stage = symptom.stage_of(change.component)
+    return Lead(weight, "change", stage, (change.host,), summary, evidence, remedy, change.age_s)
+
+
+def _find_preceding_release(symptom: Symptom, examination: Examination) -> Lead | None:
+    """Return the live release of a troubled application, if it reached its first host before the trouble began."""
+    troubled = {member.component for member, reading in examination.members if reading.state is not State.OK}
+    if symptom.onset_age_s is not None:
+        applications = {each.application for each in examination.traffic if each.shared_troubles}
+        troubled = {name for name, place in symptom.places.items() if place.application in applications}
+    onset_age_s = symptom.onset_age_s or 0
+    releases = group_by_key(
+        ((change.component, change.description), change)
+        for change in examination.changes
+        if change.kind == "release" and change.component in troubled
+    )
+    firsts = (max(changes, key=lambda change: change.age_s) for changes in releases.values())
+    preceding = [change for change in firsts if -COINCIDENCE_S <= change.age_s - onset_age_s <= RELEASE_HORIZON_S]
+    if not preceding:
+        return None
+    return _describe_change(symptom, min(preceding, key=lambda change: change.age_s), UNUSUAL)
 
 
 def _find_effects(change: Change, examination: Examination) -> Iterator[str]:
@@ -326,7 +425,7 @@ def _find_effects(change: Change, examination: Examination) -> Iterator[str]:
     for _, _, observation in examination.observations:
         yield from (suspect.summary for suspect in observation.suspects if suspect.summary.startswith(subject))
     member = Member(change.component, change.host)
-    reading = dict(examination.status.members).get(member)
+    reading = dict(examination.members).get(member)
     if reading and reading.state is not State.OK and change.age_s <= CHANGE_HORIZON_S:
         yield f"{member.name} is {reading.state}"
 
@@ -340,9 +439,9 @@ def _weigh_refusals(traffic: Iterable[Traffic]) -> Iterator[Lead]:
                 yield Lead(SICK_SERVICE, "measurement", Stage.EDGE, (), summary, (), "holdfast runbook")
 
 
-def _weigh_unreachable_vip(design: Design, traffic: Iterable[Traffic]) -> Iterator[Lead]:
+def _weigh_unreachable_vip(traffic: Iterable[Traffic]) -> Iterator[Lead]:
     if any(application.is_unreachable for application in traffic):
-        summary = f"requests have stopped arriving, and this computer cannot connect to {design.spec.edge.vip} either"
+        summary = "requests have stopped arriving, and this computer cannot connect to the floating address either"
         command = "check the route to that address, and the firewalls of the provider and of the hosts"
         yield Lead(SATURATED, "measurement", Stage.EDGE, (), summary, (), command)
 

@@ -114,6 +114,7 @@ def summarize(lines: Sequence[Line], now_s: float, onset_s: float, baseline_s: f
     The argument ``baseline_s`` is how far ``lines`` reach back before the onset. Each template has:
     - ``count``, ``first_age_s``, ``last_age_s``: the number of its lines since the onset, and the ages of the first
       and last of them.
+    - ``moment_count``: the number of different seconds in which those lines were logged.
     - ``earlier_rate``: its lines per second before the onset.
     - ``pause_s``: the time between its last line before the onset and its first line after it.
     """
@@ -126,7 +127,7 @@ def summarize(lines: Sequence[Line], now_s: float, onset_s: float, baseline_s: f
         if recent:
             summary: Data = {"source": template.source, "message": template.message, "severity": template.severity}
             summary |= {"count": len(recent), "first_age_s": now_s - recent[-1], "last_age_s": now_s - recent[0]}
-            summary["baseline_s"] = baseline_s
+            summary |= {"baseline_s": baseline_s, "moment_count": len({round(time_s) for time_s in recent})}
             summary["earlier_rate"] = len(earlier) / max(onset_s - oldest_s[template.source], 60)
             summaries.append(summary | {"pause_s": recent[-1] - earlier[0] if earlier else None})
     summaries.sort(key=lambda summary: (-summary["severity"], -summary["count"]))

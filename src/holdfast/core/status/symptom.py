@@ -3,13 +3,13 @@
 The *onset* is the time at which requests began to fail or slow down.
 """
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.core.contract.hooks.inspection import Stage
-from holdfast.core.contract.hooks.traffic import Outcome, Traffic, Trouble
-from holdfast.core.design.design import Design
-from holdfast.features.diagnose.examination import Examination, find_onset_age_s
+from holdfast.core.contract.hooks.inspection import Place, Stage
+from holdfast.core.contract.hooks.traffic import Outcome, Trouble
+from holdfast.core.contract.probes import State
+from holdfast.core.status.examination import Examination, find_onset_age_s
 
 # The weight that a possible cause loses if it does not fit the symptom: the affected requests do not depend on its
 # component, or it explains slow requests whereas the requests fail at once.
@@ -17,13 +17,6 @@ MISMATCH_PENALTY = 15
 # An event coincides with the onset if the two are at most this far apart. The onset is known to a few seconds.
 COINCIDENCE_S = 15.0
 
-_STAGES_BY_KIND = {
-    "edge": Stage.EDGE,
-    "app": Stage.APPLICATION,
-    "database": Stage.DATABASE,
-    "cache": Stage.CACHE,
-    "files": Stage.FILES,
-}
 _GATEWAY_ERRORS = frozenset({"502", "503", "504"})
 
 
@@ -38,7 +31,7 @@ class Symptom:
     - ``has_other_signs``: whether the cluster is not serving, or gets far fewer requests than usual.
     """
 
-    design: Design
+    places: Mapping[str, Place]
     onset_age_s: float | None
     components: frozenset[str]
     is_slow: bool
@@ -52,10 +45,7 @@ class Symptom:
 
     def stage_of(self, component: str) -> Stage:
         """Return a component's position on the path of a request; `Stage.HOST` if it handles no requests."""
-        engine = self.design.components.get(component)
-        if engine is None or engine.system or not engine.vital:
-            return Stage.HOST
-        return _STAGES_BY_KIND.get(engine.kind, Stage.ROUTER)
+        return self.places[component].stage if component in self.places else Stage.HOST
 
     def penalty_for(self, component: str) -> int:
         """Return `MISMATCH_PENALTY` if the affected requests do not depend on a component, and otherwise 0."""
@@ -66,19 +56,23 @@ class Symptom:
         return bool(self.onset_age_s and age_s and abs(age_s - self.onset_age_s) <= COINCIDENCE_S)
 
 
-def find_symptom(design: Design, examination: Examination) -> Symptom:
+def find_symptom(examination: Examination) -> Symptom:
     """Return the symptom that the request statistics of an examination show."""
-    traffic = examination.status.traffic
+    traffic = examination.traffic
     troubles = [trouble for application in traffic for trouble in application.shared_troubles]
+    has_sick_member = bool(examination.silent_hosts or examination.violations) or any(
+        reading.state is not State.OK and examination.places[member.component].is_vital
+        for member, reading in examination.members
+    )
     return Symptom(
-        design,
+        examination.places,
         onset_age_s=find_onset_age_s(traffic),
-        components=_find_involved_components(design, traffic),
+        components=_find_involved_components(examination),
         is_slow=not troubles or any(map(_is_sign_of_slowness, troubles)),
         affected_count=max((trouble.count for trouble in troubles), default=0),
         # The access log does not show all trouble: a request that hangs is not logged yet, and the load balancer
         # hides the failure of one application server.
-        has_other_signs=not examination.status.serving or any(application.has_dropped for application in traffic),
+        has_other_signs=has_sick_member or any(application.has_dropped for application in traffic),
     )
 
 
@@ -88,17 +82,13 @@ def _is_sign_of_slowness(trouble: Trouble) -> bool:
     return not is_wrong_answer or not _GATEWAY_ERRORS.isdisjoint(trouble.statuses)
 
 
-def _find_involved_components(design: Design, traffic: Iterable[Traffic]) -> frozenset[str]:
+def _find_involved_components(examination: Examination) -> frozenset[str]:
     """Return the components that the requests of the affected applications depend on; all if none is affected."""
-    affected = {
-        design.member_name_for(application.application) for application in traffic if application.shared_troubles
-    }
+    places = examination.places
+    applications = {application.application for application in examination.traffic if application.shared_troubles}
+    affected = {name for name, place in places.items() if place.application in applications}
     if not affected:
-        return frozenset(design.components)
-    used = {binding.server.component for binding in design.bindings if binding.client.component in affected}
-    shared = {
-        name
-        for name, component in design.components.items()
-        if component.vital and (component.kind == "edge" or component.kind not in _STAGES_BY_KIND)
-    }
-    return frozenset(affected | used | shared)
+        return frozenset(places)
+    shared_stages = (Stage.EDGE, Stage.ROUTER, Stage.HOST)
+    shared = {name for name, place in places.items() if place.is_vital and place.stage in shared_stages}
+    return frozenset(affected | shared).union(*(places[name].uses for name in affected))

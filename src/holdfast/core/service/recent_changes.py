@@ -35,7 +35,7 @@ class Change(NamedTuple):
 
 
 def collect(units: Sequence[str], releases: Mapping[str, str], now_s: float, max_age_s: float) -> Data:
-    """Return the ``changes`` of the last ``max_age_s``, and all drift and overrides, however old they are.
+    """Return the ``changes`` of the last ``max_age_s``, and all releases, drift and overrides, however old they are.
 
     *Drift* is a manual edit of a file that Holdfast wrote, and an *override* is a systemd drop-in that it did not
     write. ``units`` are the cluster's services on this host. ``releases`` has an entry for each application: the key
@@ -43,10 +43,9 @@ def collect(units: Sequence[str], releases: Mapping[str, str], now_s: float, max
     """
     ledger, since_s = read_ledger(), now_s - max_age_s
     properties = read_unit_properties(list(units), "Id,Type,ActiveEnterTimestamp,DropInPaths,TriggeredBy")
-    changes = [*_find_drift(ledger), *_find_overrides(properties, ledger)]
+    changes = [*_find_releases(releases), *_find_drift(ledger), *_find_overrides(properties, ledger)]
     for events in (
         _find_commands(since_s),
-        _find_releases(releases),
         _find_starts(properties),
         _find_packages(),
         _find_edits(ledger),
@@ -65,10 +64,12 @@ def _find_commands(since_s: float) -> Iterator[Change]:
 
 
 def _find_releases(releases: Mapping[str, str]) -> Iterator[Change]:
+    """Yield the live releases, except an application's first one: it changed nothing, and has no rollback."""
     for link, member in releases.items():
         with suppress(OSError):
-            text = f"release {Path(link).readlink().name[:12]} went live"
-            yield Change("release", os.lstat(link).st_mtime, member, text)
+            release = Path(link).resolve()
+            if sum(path.is_dir() for path in release.parent.iterdir()) > 1:
+                yield Change("release", os.lstat(link).st_mtime, member, f"release {release.name[:12]} went live")
 
 
 def _find_starts(properties: Mapping[str, Mapping[str, str]]) -> Iterator[Change]:

@@ -1,1 +1,0 @@
-"""The collectors of a diagnosis that run on servers."""
