@@ -51,7 +51,8 @@ def _urgency(alert: Alert) -> str:
 
 def _sentence(template: str) -> str:
     """Return the sentence of an alert with words in the place of what is filled in."""
-    text = re.sub(r"\{\{ with query \(.*?\{\{ end \}\}", "*what `holdfast status` says*", template)
+    text = re.sub(r"\{\{ with query \(printf `holdfast_application_.*", ": *problem*", template)
+    text = re.sub(r"\{\{ with query \(.*?\{\{ end \}\}", "*what `holdfast status` says*", text)
     text = re.sub(r"\{\{ with .*?\{\{ end \}\}", "", text)
     text = re.sub(r"\{\{ \$labels\.(\w+) \}\}", r"*\1*", text)
     return re.sub(r"\{\{ \$value[^}]*\}\}", "*N*", text)

@@ -15,7 +15,7 @@ tests:
             exp_annotations:
               runbook: holdfast runbook hostdown
               what: host a does not answer; nobody could write to the database for about 2 s
-              remedy: "check its power and network; if it is lost for good, set up a new server and run holdfast host replace HOST"
+              remedy: "check its power and network; if it is lost for good, set up a new server and run holdfast host replace a"
       - alertname: HostDiedLately
         eval_time: 120s
         exp_alerts:
@@ -124,7 +124,7 @@ tests:
             exp_annotations:
               runbook: holdfast runbook healthchecksstale
               what: c has not run its health checks for 15m 0s
-              remedy: "on that host: journalctl -u prometheus-members"
+              remedy: "on that host: journalctl -u prometheus-members -u prometheus-requests"
       - alertname: MemoryAlmostFull
         eval_time: 15m
         exp_alerts:
@@ -202,3 +202,70 @@ tests:
       - expr: count(ALERTS{alertname="HostDown",alertstate="firing"})
         eval_time: 13m
         exp_samples: [{value: 1}]
+
+  # Both judges agree, and are one alert. Judge b then stops, with its verdict left in its file.
+  - interval: 5s
+    input_series:
+      - {series: 'holdfast_judged_time_seconds{host="a"}', values: 0+5x100}
+      - {series: 'holdfast_judged_time_seconds{host="b"}', values: 0x100}
+      - {series: 'holdfast_application_alerting{application="shop",alert="RequestsFail",host="a"}', values: 1x40 stale}
+      - {series: 'holdfast_application_alerting{application="shop",alert="RequestsFail",host="b"}', values: 1x100}
+      - {series: 'holdfast_application_state{application="shop",state="down",host="a"}', values: 1x100}
+      - {series: 'holdfast_application_problem{application="shop",alert="RequestsFail",rank="1",what="less",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_problem{application="shop",alert="RequestsFail",rank="0",what="GET / fails",host="b"}', values: 0x100}
+      - {series: 'holdfast_application_cause{application="shop",rank="0",weak="false",cause="c is full",evidence="0 MB",remedy="clean c",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_alerting{application="blog",alert="RequestsSlow",host="a"}', values: 1x100}
+      - {series: 'holdfast_application_problem{application="blog",alert="RequestsSlow",rank="0",what="slow",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_alerting{application="blog",alert="TrafficStopped",host="a"}', values: 1x100}
+      - {series: 'holdfast_application_alerting{application="blog",alert="CheckFails",host="a"}', values: 1x100}
+    alert_rule_test:
+      - alertname: RequestsFail
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: {severity: critical, follows: "false", application: shop}
+            exp_annotations:
+              runbook: holdfast runbook requestsfail
+              what: "shop is down: GET / fails"
+              cause: "Most likely cause: c is full (0 MB)"
+              remedy: clean c
+      - alertname: RequestsFail
+        eval_time: 5m
+      - alertname: RequestsSlow
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: {severity: warning, follows: "false", application: blog}
+            exp_annotations: {what: "blog: slow", cause: &none No cause has been found yet, remedy: &diagnose run holdfast diagnose, runbook: holdfast runbook requestsslow}
+      - alertname: TrafficStopped
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: {severity: critical, follows: "false", application: blog}
+            exp_annotations: {what: "blog: customers are affected", cause: *none, remedy: *diagnose, runbook: holdfast runbook trafficstopped}
+      - alertname: CheckFails
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: {severity: critical, follows: "false", application: blog}
+            exp_annotations: {what: "blog: customers are affected", cause: *none, remedy: *diagnose, runbook: holdfast runbook checkfails}
+
+  # The job on b fails once, in a failover, and one health check sees it.
+  - interval: 15s
+    input_series:
+      - {series: 'holdfast_member_warning{member="shop",code="WORKERS_STALLED",warning="stuck",host="a"}', values: 1x9}
+      - {series: 'holdfast_member_warning{member="shop",code="JOB_FAILED",warning="failed",host="a"}', values: 1x9}
+      - {series: 'holdfast_member_warning{member="shop",code="JOB_FAILED",warning="failed",host="b"}', values: _ 1x4 stale}
+      - {series: 'holdfast_member_warning{member="shop",code="JOB_OVERRAN",warning="late",host="a"}', values: 1x9}
+    alert_rule_test:
+      - alertname: WorkersStalled
+        eval_time: 15s
+        exp_alerts:
+          - exp_labels: {severity: critical, follows: "false", member: shop, host: a, code: WORKERS_STALLED}
+            exp_annotations: {what: "shop on a: stuck", remedy: &logs run holdfast logs --app shop --host a, runbook: holdfast runbook workers_stalled}
+      - alertname: JobFailed
+        eval_time: 90s
+        exp_alerts:
+          - exp_labels: {severity: warning, follows: "false", member: shop, host: a, code: JOB_FAILED}
+            exp_annotations: {what: "shop on a: failed", remedy: *logs, runbook: holdfast runbook job_failed}
+      - alertname: JobOverdue
+        eval_time: 90s
+        exp_alerts:
+          - exp_labels: {severity: warning, follows: "false", member: shop, host: a, code: JOB_OVERRAN}
+            exp_annotations: {what: "shop on a: late", remedy: *logs, runbook: holdfast runbook job_overran}

@@ -123,13 +123,19 @@ def run_in_background(function: Callable[..., object], *arguments: object) -> No
 class TlsServer:
     """A TLS server that passes each connection to ``handler``, and drops idle connections after ``timeout_s``.
 
-    With ``mutual``, clients must present a certificate from the same CA. Raises OSError if certificates are missing.
+    With ``mutual``, clients must present a certificate from ``client_ca``. Raises OSError if files are missing.
     """
 
     def __init__(
-        self, folder: str | Path, handler: Callable[[ssl.SSLSocket], object], timeout_s: float, *, mutual: bool = True
+        self,
+        folder: str | Path,
+        handler: Callable[[ssl.SSLSocket], object],
+        timeout_s: float,
+        *,
+        mutual: bool = True,
+        client_ca: str = "ca.crt",
     ) -> None:
-        self._files = [Path(folder, name) for name in ("ca.crt", "host.crt", "host.key")]
+        self._files = [Path(folder, name) for name in (client_ca, "host.crt", "host.key")]
         self._handler, self._timeout_s, self._mutual = handler, timeout_s, mutual
         self._mtimes, self._context = self._load_certificates()
 

@@ -8,8 +8,8 @@ from itertools import combinations
 
 import pytest
 
-from holdfast.core.contract.hooks.traffic import Request
-from holdfast.core.status.comparison import Harm, find_outdated_routes, find_regressions, fisher_test
+from holdfast.core.contract.hooks.traffic import Harm, Request
+from holdfast.core.status.comparison import find_outdated_routes, find_regressions, fisher_test
 
 PATHS = ("GET /", "GET /search", "GET /cart", "GET /about", "GET /product/7", "POST /save")
 WATCH_S, STRANGER = 45, ("203.0.113.9", "browser")

@@ -7,10 +7,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from holdfast.core.contract.hooks.traffic import Request
+from holdfast.core.contract.hooks.traffic import Harm, Request
 from holdfast.core.contract.probes import Call
 from holdfast.core.fleet import Fleet
-from holdfast.core.status.comparison import Harm
 from holdfast.core.status.traffic import run_collectors
 from holdfast.features.release.replay import (
     MAX_PAGES,

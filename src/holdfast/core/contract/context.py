@@ -12,7 +12,7 @@ from holdfast.core.contract.egress import EgressRules, UntrustedUser
 from holdfast.core.contract.hooks.inspection import Scope
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import Probe
+from holdfast.core.contract.probes import Call, Probe
 from holdfast.core.contract.task import Task
 
 Protocol = Literal["tcp", "udp", "vrrp"]
@@ -250,6 +250,7 @@ class Neighbour:
     - ``drain_host``: the commands to run before and after the host is patched; None if there are none.
     - ``application``: the name of the member's layer, if the member is an application.
     - ``make_scope``: returns what a diagnosis examines. It is a function, because few designs need the result.
+    - ``traffic``: the call that reads the member's access log, if it is an edge.
     """
 
     member: Member
@@ -262,3 +263,4 @@ class Neighbour:
     drain_host: Drain | None
     make_scope: Callable[[], Scope]
     application: str = ""
+    traffic: Call | None = None

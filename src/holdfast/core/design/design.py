@@ -24,6 +24,7 @@ from holdfast.config.validation.weaknesses import general_weaknesses
 from holdfast.core.contract.component import Component
 from holdfast.core.contract.context import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.core.contract.hooks.backups import StateCopy
+from holdfast.core.contract.hooks.traffic import STATUS_SAMPLE_BYTES
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import (
@@ -332,6 +333,7 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
         drain_host=engine.drain_host(context),
         make_scope=partial(make_scope, engine, context, parts),
         application=context.layer.name if engine.kind == "app" else "",
+        traffic=traffic(context, STATUS_SAMPLE_BYTES) if (traffic := engine.diagnostics.traffic) else None,
     )
 
 

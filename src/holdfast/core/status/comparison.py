@@ -10,12 +10,11 @@ All functions are pure, and use only the standard library.
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from enum import StrEnum
 from math import exp, lgamma
 from statistics import median
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import Outcome, Request, classify_request, generalize_path, is_asset
+from holdfast.core.contract.hooks.traffic import Harm, Outcome, Request, classify_request, generalize_path, is_asset
 
 Requests = Sequence[Request]
 
@@ -33,16 +32,7 @@ _SLOWDOWN_WINDOW_S = 15.0
 NOT_FOUND = 404
 # What a form gets if its method, its fields or its protection against forgery have broken.
 _REFUSAL_STATUSES = (400, 403, 405, 415, 419, 422)
-
-
-class Harm(StrEnum):
-    """The ways in which a route can be worse. Each value completes a phrase like "GET /cart …"."""
-
-    FAILS = "fails"
-    LOOPS = "redirects in a loop"
-    REFUSES = "is refused"
-    VANISHED = "has vanished"
-    SLOW = "is much slower"
+SUM_SUFFIX = " (many paths)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,21 +50,28 @@ class Regression:
 
 
 @dataclass(frozen=True, slots=True)
-class _Share:
+class Share:
     """The number of affected requests, and of all requests."""
 
     count: int
     total: int
 
     @classmethod
-    def of(cls, requests: Requests, is_affected: Callable[[Request], bool]) -> "_Share":
+    def of(cls, requests: Requests, is_affected: Callable[[Request], bool]) -> "Share":
+        """Count the affected ones among some requests."""
         return cls(sum(map(is_affected, requests)), len(requests))
 
     @property
     def value(self) -> float:
+        """The share, between 0 and 1."""
         return self.count / self.total if self.total else 0.0
 
-    def chance_against(self, other: "_Share") -> float:
+    def far_exceeds(self, other: "Share") -> bool:
+        """Return whether the share has quadrupled, or has risen more than halfway to 100 %."""
+        return self.value > min(4 * other.value, (1 + other.value) / 2)
+
+    def chance_against(self, other: "Share") -> float:
+        """Return the chance of so high a share, if both sides are alike."""
         return fisher_test(self.count, self.total, other.count, other.total)
 
 
@@ -116,7 +113,8 @@ def is_mass_loss(lost_count: int, total: int) -> bool:
     return lost_count >= MIN_COUNT and lost_count > total / 2
 
 
-def _is_served(request: Request) -> bool:
+def is_served(request: Request) -> bool:
+    """Return whether a request got a proper answer."""
     return request.status < 400 and not request.is_loop
 
 
@@ -135,7 +133,7 @@ def find_regressions(
     ``is_final`` means that no more requests will be awaited. Only then is a slowdown certain, and only then may the
     earlier requests stand in for a control that has too few.
     """
-    scanners = _find_scanners([*candidate, *(control or ()), *earlier])
+    scanners = find_scanners([*candidate, *(control or ()), *earlier])
     candidates, controls, earliers = (
         _group_by_route([request for request in side if request.client not in scanners])
         for side in (candidate, control or (), earlier)
@@ -149,8 +147,8 @@ def find_regressions(
         results = [sides.compare(harm, SIGNIFICANCE / max(test_count, 1), is_final) for harm in _HARM_TESTS]
         found += filter(None, (*results, sides.compare_durations(is_final)))
     # The sum of all routes adds nothing if one of them shows the same.
-    shown = {each.harm for each in found if each.is_certain and not _is_sum(each.route)}
-    return [each for each in found if not (_is_sum(each.route) and each.harm in shown)]
+    shown = {each.harm for each in found if each.is_certain and not is_sum(each.route)}
+    return [each for each in found if not (is_sum(each.route) and each.harm in shown)]
 
 
 def find_new_failures(requests: Requests, earlier: Requests) -> list[Regression]:
@@ -164,9 +162,9 @@ def find_outdated_routes(old: Requests, new: Requests, earlier: Requests) -> lis
     olds, news = _group_by_route([request for request in old if request.at_s >= new_since_s]), _group_by_route(new)
 
     def works_only_on_new(route: str) -> bool:
-        old_share, new_share = (_Share.of(side.get(route, ()), has_failed) for side in (olds, news))
+        old_share, new_share = (Share.of(side.get(route, ()), has_failed) for side in (olds, news))
         # The failure is established already. What remains to be excluded is an outage that has hit both sides.
-        return any(map(_is_served, news.get(route, ()))) and old_share.chance_against(new_share) <= 0.02
+        return any(map(is_served, news.get(route, ()))) and old_share.chance_against(new_share) <= 0.02
 
     return [each for each in find_new_failures(old, earlier) if works_only_on_new(each.route)]
 
@@ -175,17 +173,18 @@ def _group_by_route(requests: Requests) -> dict[str, list[Request]]:
     """Group requests by route. Each is also in the sum of its method, where errors on many rare paths add up."""
     routes = ((route_of(request), request) for request in requests)
     return group_by_key(
-        (key, request) for route, request in routes for key in (route, f"{route.split(' ')[0]} (many paths)")
+        (key, request) for route, request in routes for key in (route, route.split(" ")[0] + SUM_SUFFIX)
     )
 
 
-def _is_sum(route: str) -> bool:
-    return route.endswith(" (many paths)")
+def is_sum(route: str) -> bool:
+    """Return whether a route stands for all paths of its method."""
+    return route.endswith(SUM_SUFFIX)
 
 
-def _find_scanners(requests: Requests) -> set[tuple[str, str]]:
+def find_scanners(requests: Requests) -> set[tuple[str, str]]:
     """Return the clients that keep asking for pages that no server has."""
-    existing_paths = {request.path for request in requests if _is_served(request)}
+    existing_paths = {request.path for request in requests if is_served(request)}
     misses = [
         request
         for request in requests
@@ -206,8 +205,8 @@ def _find_mass_loss(
     routes = [
         route
         for route, group in candidates.items()
-        if not _is_sum(route) and not is_asset(group[0].path)
-        if route in references and all(map(_is_served, references[route]))
+        if not is_sum(route) and not is_asset(group[0].path)
+        if route in references and all(map(is_served, references[route]))
     ]
     lost_routes = [route for route in routes if all(each.status == NOT_FOUND for each in candidates[route])]
     for route in lost_routes if is_mass_loss(len(lost_routes), len(routes)) else ():
@@ -235,7 +234,7 @@ class _Sides:
     @property
     def regulars(self) -> set[tuple[str, str]]:
         """The clients that the other servers have served well. All others are strangers."""
-        return {request.client for request in self.all_others if _is_served(request)}
+        return {request.client for request in self.all_others if is_served(request)}
 
     def without_busiest_stranger(self) -> "_Sides":
         """Leave out one address, so that no single stranger can tip the scales."""
@@ -251,18 +250,18 @@ class _Sides:
         if not affected:
             return None
         own, usual, pooled = (
-            _Share.of(side, is_affected) for side in (self.candidate, self.reference, self.all_others)
+            Share.of(side, is_affected) for side in (self.candidate, self.reference, self.all_others)
         )
-        # The share must have quadrupled, or have risen more than halfway to 100 %. Some refusals are a form's job.
-        least_share = max(min(4 * usual.value, (1 + usual.value) / 2), 0.9 if harm is Harm.REFUSES else 0)
-        if own.value <= least_share or min(own.chance_against(usual), own.chance_against(pooled)) > SUSPICION:
+        # Some refusals are a form's job.
+        is_frequent = own.far_exceeds(usual) and (harm is not Harm.REFUSES or own.value > 0.9)
+        if not is_frequent or min(own.chance_against(usual), own.chance_against(pooled)) > SUSPICION:
             return None
         if is_final and usual.total and not usual.count:
             usual = min(usual, pooled, key=own.chance_against)
         is_certain = own.chance_against(usual) <= significance and self._is_credible(affected)
         statuses = ", ".join(map(str, sorted({request.status for request in affected})))
         evidence = f"{own.count} of {own.total} requests got {statuses}, against {usual.count} of {usual.total}"
-        if _is_sum(self.route):
+        if is_sum(self.route):
             evidence += f", such as {', '.join(sorted({generalize_path(each.path) for each in affected})[:3])}"
         return Regression(self.route, harm, evidence, is_certain)
 
@@ -278,7 +277,7 @@ class _Sides:
         by_path = group_by_key((request.path, request) for request in self.candidate if request.status == 200)
         begin_s = max((request.at_s for request in self.candidate), default=0.0) - _SLOWDOWN_WINDOW_S
         repeats = [request for requests in by_path.values() for request in requests[1:] if request.at_s >= begin_s]
-        if not medians_s or not repeats or _is_sum(self.route):
+        if not medians_s or not repeats or is_sum(self.route):
             return None
         # Whatever has slowed the other servers down lately is not the candidate's fault.
         if recent_s := [each.duration_s for each in self.control or () if each.at_s >= begin_s]:
@@ -287,8 +286,8 @@ class _Sides:
         slow = [request for request in repeats if request.duration_s > limit_s]
         if len(slow) < 0.8 * len(repeats):
             return None
-        usual = _Share.of(self.all_others, lambda request: request.duration_s > limit_s)
-        is_significant = _Share(len(slow), len(repeats)).chance_against(usual) <= SIGNIFICANCE
+        usual = Share.of(self.all_others, lambda request: request.duration_s > limit_s)
+        is_significant = Share(len(slow), len(repeats)).chance_against(usual) <= SIGNIFICANCE
         evidence = f"{median(each.duration_s for each in slow) * 1000:.0f} ms, against {max(medians_s) * 1000:.0f} ms"
         return Regression(self.route, Harm.SLOW, evidence, is_final and is_significant and self._is_credible(slow))
 
@@ -298,7 +297,7 @@ class _Sides:
         if len(affected) < MIN_COUNT or max(times_s) - min(times_s) < MIN_SPAN_S:
             return False
         regulars, victims = self.regulars, {request.client for request in affected}
-        spared = [each.client for each in self.candidate if each.client not in victims and _is_served(each)]
+        spared = [each.client for each in self.candidate if each.client not in victims and is_served(each)]
         # Count addresses, because a client can make up any number of names for its program.
         regular_count = len({address for address, _ in victims & regulars})
         is_crowd = len({address for address, _ in victims}) >= MIN_COUNT

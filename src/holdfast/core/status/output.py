@@ -40,7 +40,7 @@ _DIAGNOSE_HINT = "to find the cause: holdfast diagnose"
 # The subject of a problem starts with this prefix if the problem concerns a whole host.
 _HOST_PREFIX = "host "
 _WATCH_COMMAND = "holdfast status --watch"
-_MAX_DETAILED_TROUBLES = 2
+_MAX_DETAILED_TROUBLES, _MAX_PROBLEMS = 2, 3
 _OLD_BASE_DAYS = 30
 
 
@@ -73,7 +73,7 @@ class StatusView:
 def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
     lines = [*_violation_lines(status.violations), *_problem_lines(list_problems(status))]
-    are_visitors_affected = any(application.shared_troubles for application in status.traffic)
+    are_visitors_affected = any(application.shared_troubles or application.problems for application in status.traffic)
     if are_visitors_affected:
         lines.append(remedy_line(_DIAGNOSE_HINT))
     elif status.health != HEALTHY:
@@ -309,7 +309,9 @@ def format_past_time(now_s: float, age_s: float) -> str:
 
 def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text]]:
     troubles = application.troubles
-    if application.shared_troubles:
+    if application.is_down:
+        state = State.DOWN
+    elif application.shared_troubles or application.problems:
         state = State.DEGRADED
     elif application.has_dropped:
         # Far fewer requests arrive than usual, which may or may not be a fault.
@@ -320,7 +322,7 @@ def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text
     summary = application.describe_load()
     if application.is_unreachable:
         summary += "; this computer cannot connect to the site either"
-    if not troubles:
+    if not troubles or (application.problems and not with_details):
         yield name, Text(summary)
     elif with_details:
         yield name, Text(summary)
@@ -328,6 +330,9 @@ def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text
             yield Text(), Text(clean(f"{_describe(trouble, application.at_s)}: {_format_location(trouble)}"))
     else:
         yield name, Text(clean(f"{summary}; {_describe(troubles[0], application.at_s)}"))
+    for problem in application.problems[:_MAX_PROBLEMS]:
+        onset = format_past_time(application.at_s, problem.onset_age_s)
+        yield Text(), Text(clean(f"{problem.describe()}, since about {onset}"))
 
 
 def _describe(trouble: Trouble, now_s: float) -> str:

@@ -21,7 +21,7 @@ from holdfast.core.contract.hooks.site_state import (
 from holdfast.core.contract.hooks.traffic import Traffic
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import NEXT_PATCH_FACT, Reading, State
-from holdfast.core.contract.warnings import DATA_AT_RISK_CODES, Code, by_code
+from holdfast.core.contract.warnings import DEGRADING_CODES, Code, by_code
 from holdfast.core.design.design import Design
 
 HEALTHY = "healthy"
@@ -125,7 +125,7 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     }
     health = UNSAFE if violations else _derive_health(design, vital_readings)
     all_ok = all(
-        reading.state is State.OK and DATA_AT_RISK_CODES.isdisjoint(reading.warnings)
+        reading.state is State.OK and DEGRADING_CODES.isdisjoint(reading.warnings)
         for reading in all_readings.values()
     )
     return Status(
@@ -149,9 +149,11 @@ def _list_reminders(spec: Spec) -> Iterator[str]:
 
 
 def with_traffic(status: Status, traffic: tuple[Traffic, ...]) -> Status:
-    """Add the applications' request statistics to a status, and lower its health if many requests fail."""
+    """Add the applications' request statistics to a status, and lower its health if customers are not served."""
     health = status.health
-    if health == HEALTHY and any(application.is_failing for application in traffic):
+    if health != UNSAFE and any(application.is_down for application in traffic):
+        health = DOWN
+    elif health == HEALTHY and any(application.state != "served" for application in traffic):
         health = DEGRADED
     elif health == HEALTHY and any(application.is_unreachable for application in traffic):
         health = UNKNOWN
@@ -242,7 +244,7 @@ def summarize_problems(status: Status | None) -> str:
         if reading.state is not State.OK
     ]
     warnings = ((member, warning) for member, reading in status.members for warning in reading.warnings.items())
-    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in DATA_AT_RISK_CODES]
+    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in DEGRADING_CODES]
     suffix = f" and {len(problems) - 2} more" if len(problems) > 2 else ""
     summary = "; ".join([*status.violations, *problems[:2]]) + suffix
     return summary or status.health

@@ -3,24 +3,23 @@
 import asyncio
 from collections.abc import Mapping
 from dataclasses import asdict, replace
-from statistics import median
 
 from holdfast.core import agent
 from holdfast.core.agent import Data
 from holdfast.core.cluster import Cluster
-from holdfast.core.contract.hooks.traffic import Traffic, merge_buckets
-from holdfast.core.contract.kinds import HttpTerms
-from holdfast.core.contract.probes import Call
+from holdfast.core.contract.hooks.monitoring import MonitoringOptions
+from holdfast.core.contract.hooks.traffic import CHECK_RESULTS, STATUS_SAMPLE_BYTES, CheckResults, Traffic
+from holdfast.core.contract.probes import Call, host_state
 from holdfast.core.design.design import Design
 from holdfast.core.fleet import Fleet, run_on_hosts
 from holdfast.core.service.requests import OBSERVE, ObserveRequest
 from holdfast.core.status.examination import describe_failure
 from holdfast.core.status.status import Status, with_traffic
-from holdfast.core.status.traffic_analysis import assess_traffic
+from holdfast.core.status.traffic_analysis import assess_logs
+from holdfast.host import records
 from holdfast.ssh.connection import Wire
 
-# How much of the access log is sampled for each time interval (bucket). A line has about 400 bytes.
-STATUS_SAMPLE_BYTES, DIAGNOSIS_SAMPLE_BYTES = 12 * 1024, 48 * 1024
+DIAGNOSIS_SAMPLE_BYTES = 4 * STATUS_SAMPLE_BYTES
 TIMEOUT_S, CONNECT_TIMEOUT_S = 12.0, 3.0
 _HTTPS_PORT = 443
 # This is higher than the limit for health probes, because inspections mostly sleep between two samples.
@@ -41,23 +40,17 @@ async def fetch_status_with_traffic(cluster: Cluster) -> Status:
 async def fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tuple[tuple[Traffic, ...], list[str]]:
     """Return the traffic of each application that has visitors, and the logs that could not be read."""
     calls = design.hook_results(lambda engine: engine.diagnostics.traffic, sample_bytes)
-    answers, gaps = await run_collectors(
-        fleet, {member.host: {"requests": (calls[member], TIMEOUT_S)} for member in calls}
-    )
+    collectors = {member.host: {"requests": (calls[member], TIMEOUT_S)} for member in calls}
+    for layer in design.spec.of_kind("metrics"):
+        for host in layer.hosts if MonitoringOptions.of(layer).checks else ():
+            collectors.setdefault(host, {})["checks"] = (host_state(documents={"results": CHECK_RESULTS}), TIMEOUT_S)
+    answers, gaps = await run_collectors(fleet, collectors)
     logs = [answer["requests"] for answer in answers.values() if "counts" in answer.get("requests", ())]
-    # Finding no requests proves nothing if a log is missing, because the requests may have gone to that host.
-    if not any(log["counts"] for log in logs) and (gaps or not logs):
-        return (), gaps
-    now_s = median(log["now_s"] for log in logs)
-    applications = {
-        binding.server.component: design.contexts[binding.server].layer.name
-        for binding in design.bindings
-        if isinstance(binding.offer.terms, HttpTerms)
-    }
-    traffic = tuple(
-        assess_traffic(name, now_s, merge_buckets(log["counts"].get(component, {}) for log in logs))
-        for component, name in applications.items()
+    results = (
+        records.load(CheckResults, answer["checks"]["results"]) for answer in answers.values() if "checks" in answer
     )
+    checks = max(results, key=lambda result: result.at_s, default=CheckResults())
+    traffic = assess_logs(logs, len(logs) == len(calls), checks)
     # If requests have stopped, there may be no visitors, or the site may be unreachable. Connect to find out.
     silent_applications = [application for application in traffic if application.has_dropped and not application.rate]
     vip = design.spec.edge.vip

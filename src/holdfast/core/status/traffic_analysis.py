@@ -1,16 +1,35 @@
 """Compare an application's present requests with its earlier ones, to find unusual failures or slowness (*trouble*).
 
-The input is a list of buckets (see `core/contract/hooks/traffic.py`), the newest first. An *episode* is a run of
-buckets from the newest affected request back to the start (*onset*) of the trouble.
+`assess_logs` is the one judgement of `status`, `diagnose`, the alerts and the console. It adds the `problems.py` of
+single routes to the statistics of whole applications.
 
-The web console imports this module on servers, so it uses only the standard library.
+Those statistics come from a list of buckets (see `core/contract/hooks/traffic.py`), the newest first. An
+*episode* is a run of buckets from the newest affected request back to the start (*onset*) of the trouble.
+
+Servers import this module, so it uses only the standard library.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import takewhile
+from statistics import median
+from typing import Any
 
-from holdfast.core.contract.hooks.traffic import FAILING_SHARE, Bucket, Outcome, Traffic, Trouble
+from holdfast.core.contract.hooks.traffic import (
+    FAILING_SHARE,
+    Bucket,
+    CheckResults,
+    Harm,
+    Outcome,
+    Problem,
+    Request,
+    Traffic,
+    Trouble,
+    merge_buckets,
+)
+from holdfast.core.status.comparison import MIN_COUNT
+from holdfast.core.status.problems import find_problems
 
 # The present is the shortest of these periods that has enough requests to judge by.
 _WINDOWS_S = (10, 30, 120, 300)
@@ -33,6 +52,78 @@ _THRESHOLDS = {
 _LOW_SHARE = 0.02
 # A bucket is weighted by its number of requests, up to this limit.
 _MAX_BUCKET_WEIGHT = 50
+# Traffic has stopped if it has been almost nil for the first time, after being steady for the second.
+_STOPPED_S, _STEADY_S = 100, 600
+# So many visitors must be missing. Requests would not do: one visitor sends dozens. By chance, none of them
+# comes once in three million times.
+_MISSING_VISITORS = 15
+# Older results of checks come from a server that has stopped checking.
+_CHECKS_CURRENT_S = 120
+
+# The answer of an edge's `Diagnostics.traffic`.
+Log = Mapping[str, Any]
+
+
+def assess_logs(
+    logs: Sequence[Log], is_complete: bool, checks: CheckResults, may_have_moved: bool = False
+) -> tuple[Traffic, ...]:
+    """Judge what each application's customers get.
+
+    ``is_complete`` says whether ``logs`` are those of all edges. ``may_have_moved`` says that there is another site,
+    to which visitors who have stopped coming may have gone.
+    """
+    now_s = median(log["now_s"] for log in logs) if logs else checks.at_s
+    failed_checks = checks.problems if now_s - checks.at_s < _CHECKS_CURRENT_S else {}
+    names = {name for log in logs for name in log["applications"]}
+    # Finding no requests proves nothing if a log is missing, because the requests may have gone to that host.
+    if not is_complete and not any(log["counts"] for log in logs):
+        names = set()
+    expired_s = now_s - max((log["certificate_ends_s"] or now_s for log in logs), default=now_s)
+    judgements = []
+    for name in sorted({*names, *failed_checks}):
+        buckets = merge_buckets(log["counts"].get(name, {}) for log in logs)
+        traffic = assess_traffic(name, now_s, buckets)
+        problems, is_down = find_problems(list_requests(logs, name), now_s)
+        if expired_s > 0:
+            problems = (Problem(Harm.EXPIRED, "", "its certificate has expired", expired_s, True), *problems)
+            # A proxy in front of the site may accept the certificate, and its visitors still come.
+            is_down = is_down or not traffic.rate or traffic.has_dropped
+        elif is_complete and not may_have_moved:
+            problems = (*_find_stop(buckets), *problems)
+        judgements.append(replace(traffic, problems=(*problems, *failed_checks.get(name, ())), is_down=is_down))
+    return tuple(judgements)
+
+
+def list_requests(logs: Sequence[Log], application: str) -> list[Request]:
+    """Return the sampled requests of an application."""
+    return [
+        Request(**{**fields, "client": tuple(fields["client"])})
+        for log in logs
+        for fields in log["requests"].get(application, ())
+    ]
+
+
+def _find_stop(buckets: Sequence[Bucket]) -> Iterator[Problem]:
+    """Yield a problem if the visitors of a steadily busy application have suddenly ceased to come."""
+    for index, first in reversed(list(enumerate(buckets))):
+        silent_s, since = first.newest_s, buckets[:index]
+        before = _newer_than(buckets[index:], silent_s + _STEADY_S)
+        clients = _count_group(before, "client")
+        # The busiest clients do not count. A crawler may leave at any time.
+        others = clients.total() - sum(count for _, count in clients.most_common(MIN_COUNT - 1))
+        steady_s = before[-1].oldest_s - silent_s
+        is_significant = min(len(clients), others) * min(silent_s, _STEADY_S) / steady_s >= _MISSING_VISITORS
+        if silent_s < _STOPPED_S or not is_significant or not all(bucket.counts["requests"] for bucket in before):
+            continue
+        rate = others / steady_s
+        periods = (since, _newer_than(buckets, _STOPPED_S), since[-1:])
+        is_silent = all(
+            _total(period) <= rate * (period[-1].oldest_s - period[0].newest_s) / 20 for period in periods
+        )
+        if is_silent and not _total(since, "closed"):
+            evidence = f"{_total(since)} requests, where about {rate * silent_s:.0f} were to be expected"
+            yield Problem(Harm.STOPPED, "", evidence, silent_s, is_lasting=True)
+            return
 
 
 def assess_traffic(application: str, at_s: float, buckets: Sequence[Bucket]) -> Traffic:
@@ -47,14 +138,14 @@ def assess_traffic(application: str, at_s: float, buckets: Sequence[Bucket]) -> 
     earlier = [bucket for bucket in buckets if bucket.newest_s >= onset_age_s and bucket.counts["requests"]]
     # Each earlier bucket has the same weight, 1.
     rates = [(_total([bucket]) / (bucket.oldest_s - bucket.newest_s), 1) for bucket in earlier]
-    medians = [(median, 1) for bucket in earlier if (median := _median_ms([bucket], "ms"))]
+    medians = [(median_ms, 1) for bucket in earlier if (median_ms := _median_ms([bucket], "ms"))]
     return Traffic(
         application,
         at_s,
         rate=_total(present) / present[-1].oldest_s,
-        usual_rate=_weighted_median(rates) if _total(earlier) >= _MIN_SAMPLE else None,
+        usual_rate=weighted_quantile(rates) if _total(earlier) >= _MIN_SAMPLE else None,
         median_ms=_median_ms(present, "ms"),
-        usual_median_ms=round(_weighted_median(medians)) if medians else None,
+        usual_median_ms=round(weighted_quantile(medians)) if medians else None,
         troubles=tuple(sorted(found.values(), key=lambda trouble: -trouble.importance)),
         new_client=_find_new_client(present, earlier),
     )
@@ -130,7 +221,7 @@ def _usual_share(outcome: Outcome, earlier: Sequence[Bucket]) -> float | None:
         for bucket in earlier
         if (total := _total([bucket]))
     ]
-    return _weighted_median(weighted_shares) if _total(earlier) >= _MIN_SAMPLE else None
+    return weighted_quantile(weighted_shares) if _total(earlier) >= _MIN_SAMPLE else None
 
 
 def _is_worth_reporting(outcome: Outcome, count: int, share: float, usual_share: float | None) -> bool:
@@ -147,7 +238,9 @@ def _find_only_client(outcome: Outcome, episode: Sequence[Bucket]) -> str:
     affected, requests = _count_group(episode, f"{outcome.name}.client"), _count_group(episode, "client")
     for client, count in affected.most_common(1):
         requests_of_others = requests.total() - requests[client]
-        if count >= 0.95 * affected.total() and requests_of_others >= 5:
+        # A quiet site may have no other clients to compare with. A scanner shows by its many refusals.
+        is_scanner = outcome.is_failure and _count_group(episode, "REFUSED.client")[client] >= requests[client] / 4
+        if count >= 0.95 * affected.total() and (requests_of_others >= 5 or is_scanner):
             return client
     return ""
 
@@ -219,11 +312,12 @@ def _most_frequent(buckets: Iterable[Bucket], group: str) -> tuple[str, ...]:
 
 def _median_ms(buckets: Iterable[Bucket], group: str) -> int | None:
     durations = [(float(value), count) for value, count in _count_group(buckets, group).items()]
-    return round(_weighted_median(durations)) if durations else None
+    return round(weighted_quantile(durations)) if durations else None
 
 
-def _weighted_median(weighted_values: Sequence[tuple[float, int]]) -> float:
-    remaining = sum(weight for _, weight in weighted_values) / 2
+def weighted_quantile(weighted_values: Sequence[tuple[float, float]], quantile: float = 0.5) -> float:
+    """Return a quantile, by default the median, of (value, weight) pairs. Raises ValueError if there are none."""
+    remaining = sum(weight for _, weight in weighted_values) * quantile
     for value, weight in sorted(weighted_values):
         remaining -= weight
         if remaining <= 0:

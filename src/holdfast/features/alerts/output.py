@@ -19,4 +19,6 @@ def alerts_lines(alerts: Sequence[ActiveAlert]) -> Iterator[Line]:
         if alert.acknowledged_by:
             start_text += f", acknowledged by {clean(alert.acknowledged_by)}"
         yield make_line((f"{symbol} {clean(alert.message)}", colour), f" ({start_text})")
+        if alert.cause:
+            yield make_line(clean(alert.cause), indent=2, hang=2)
         yield from (remedy_line(advice) for advice in (alert.remedy, alert.runbook, alert.runbook_url) if advice)

@@ -7,8 +7,8 @@ from dataclasses import replace
 from posixpath import dirname
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import Request, generalize_path, is_asset
-from holdfast.core.status.comparison import NOT_FOUND, Harm, Regression, is_mass_loss, slowdown_limit_s
+from holdfast.core.contract.hooks.traffic import Harm, Request, generalize_path, is_asset
+from holdfast.core.status.comparison import NOT_FOUND, Regression, is_mass_loss, slowdown_limit_s
 from holdfast.features.release.service.replay import NO_ANSWER, REQUEST_TIMEOUT_S, Answer
 
 # The answers of one release, by page.

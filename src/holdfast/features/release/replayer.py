@@ -9,12 +9,13 @@ from typing import Any
 
 from holdfast.core.context import RunContext
 from holdfast.core.contract.hooks.logs import LogQuery
+from holdfast.core.contract.hooks.traffic import Harm
 from holdfast.core.contract.kinds import HttpTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Call
 from holdfast.core.design.design import Design
 from holdfast.core.fleet import probes_of
-from holdfast.core.status.comparison import Harm, Regression
+from holdfast.core.status.comparison import Regression
 from holdfast.core.status.journals import search_journal
 from holdfast.core.status.log_excerpts import JournalLine, failure_reason, plain_text
 from holdfast.core.status.traffic import TIMEOUT_S, run_collectors

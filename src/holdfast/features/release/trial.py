@@ -14,14 +14,13 @@ from holdfast.common.event import Event
 from holdfast.core.apply.drain import drain_member, undrain_members
 from holdfast.core.apply.gate import observe_members, wait_for
 from holdfast.core.context import RunContext, Trial
-from holdfast.core.contract.hooks.traffic import Request
+from holdfast.core.contract.hooks.traffic import Harm, Request
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Effect, Once
 from holdfast.core.contract.probes import State
 from holdfast.core.errors import RejectedError
 from holdfast.core.plan.plan import Plan
 from holdfast.core.status.comparison import (
-    Harm,
     Regression,
     find_new_failures,
     find_outdated_routes,

@@ -32,7 +32,7 @@ def assess(folder: Path, behave: Behaviour, rate: float = 4, period_s: int = 600
         lines.append(json.dumps(fields, separators=(",", ":")) + "\n")
     (folder / "access.log").write_text("".join(lines[len(lines) // 2 :]))
     (folder / "access.log.1").write_text("".join(lines[: len(lines) // 2]))
-    answer = collector.collect(str(folder / "access.log"), {"10.0.0.2": "b"}, 12 * 1024)
+    answer = collector.collect(str(folder / "access.log"), {"10.0.0.2": "b"}, 12 * 1024, ["shop"], "")
     return assess_traffic("shop", answer["now_s"], merge_buckets([json.loads(json.dumps(answer["counts"]["shop"]))]))
 
 

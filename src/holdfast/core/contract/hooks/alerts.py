@@ -25,6 +25,8 @@ class Alert:
       on the surviving hosts merely because another host has died.
     - ``topic_label``: a label whose value names the alert's section of the runbook. By default the section is named
       after the alert. Write that section in the component's ``alerts.md``.
+    - ``cause``: for an alert about the application in the label ``application``, the text of its likely cause.
+    - ``keep_s``: how long the alert goes on after its expression has lost its result, so that it does not flap.
     """
 
     name: str
@@ -35,6 +37,8 @@ class Alert:
     urgent: bool = False
     muted_by_dead_host: bool = False
     topic_label: str = ""
+    cause: str = ""
+    keep_s: int = 0
 
     @property
     def topic(self) -> str:
@@ -75,12 +79,14 @@ class ActiveAlert:
     runbook: str = ""
     runbook_url: str = ""
     acknowledged_by: str = ""
+    cause: str = ""
 
     def as_json(self) -> dict[str, Any]:
         """Return the alert as stable JSON data, with its time in UTC."""
         return {
             "name": self.name,
             "what": self.message,
+            "cause": self.cause,
             "remedy": self.remedy,
             "since": self.started_at.astimezone(UTC).isoformat(),
             "urgent": self.urgent,

@@ -28,6 +28,16 @@ class Page(Section):
     )
 
 
+class Check(Section):
+    """A URL of one of your applications that the servers request through the edge, three times a minute."""
+
+    url: WebUrl = Field(description="The URL. Requesting it must change nothing.")
+    status: int | None = Field(
+        default=None, ge=200, le=499, description="The expected status. By default it is any 2xx, after redirects."
+    )
+    contains: str = Field(default="", description="Text that the answer must contain.")
+
+
 # The console's port, on the floating address and on its hosts.
 PAGE_PORT = 8443
 
@@ -36,6 +46,7 @@ class MonitoringOptions(Options):
     """Options that all metrics engines share."""
 
     page: Page = Field(default=Page(), description="Settings of the web console.")
+    checks: tuple[Check, ...] = Field(default=(), max_length=20, description="URLs to watch, also without visitors.")
     runbook_url: WebUrl = Field(
         default="",
         description="Where you have published the output of `holdfast runbook --html`; alerts link to it. By default "

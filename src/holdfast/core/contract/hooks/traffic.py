@@ -4,7 +4,7 @@ Requests are counted in buckets by their age. Older buckets cover longer periods
 the start (*onset*) of trouble whether it was seconds or hours ago. `core/status/traffic_analysis.py` evaluates the
 buckets.
 
-The web console imports this module on servers, so it uses only the standard library.
+Servers import this module, so it uses only the standard library.
 """
 
 import re
@@ -25,6 +25,13 @@ CLIENT_CLOSED = 499
 SLUGGISH_S, SLOW_S, VERY_SLOW_S = 0.2, 0.6, 2.0
 # An application is failing if at least this share, and this number, of its present requests get no proper answer.
 FAILING_SHARE, FAILING_COUNT = 0.05, 5
+# A harm is a `Problem` once it has gone on for the first time, and raises an alert after the second, which is longer
+# than any failover.
+NOTABLE_S, LASTING_S = 20.0, 60.0
+# How much of the access log is sampled for each bucket. A line has about 400 bytes.
+STATUS_SAMPLE_BYTES = 12 * 1024
+# The servers request the URLs of `checks` under this name, and keep the failures in this file (a `CheckResults`).
+CHECK_AGENT, CHECK_RESULTS = "holdfast-check", "/run/prometheus-requests/checks.json"
 # `Trouble.describe` mentions the time since the last affected request if it is at least this long.
 _NOTABLE_PAUSE_S = 12
 # A path segment with a digit, @ or % usually identifies a record or a person. API versions such as /v1/ do not.
@@ -47,6 +54,19 @@ class Outcome(StrEnum):
     def is_failure(self) -> bool:
         """Whether the customer got no proper answer. The other outcomes are trouble only if they are unusual."""
         return self in (Outcome.FAILED, Outcome.ABANDONED)
+
+
+class Harm(StrEnum):
+    """The ways in which a route can be worse. Each value completes a phrase like "GET /cart …"."""
+
+    FAILS = "fails"
+    LOOPS = "redirects in a loop"
+    REFUSES = "is refused"
+    VANISHED = "has vanished"
+    SLOW = "is much slower"
+    STOPPED = "gets no more visitors"
+    CHECK = "fails its check"
+    EXPIRED = "is refused by browsers"
 
 
 def classify_request(status: int, duration_s: float) -> tuple[Outcome, ...]:
@@ -85,6 +105,7 @@ class Request:
     - ``is_anonymous``: whether it was a GET without query, body, cookie or password.
     - ``is_loop``: whether it was redirected to its own URL.
     - ``is_second_try``: whether a server with another release had answered 404 first.
+    - ``weight``: the number of requests that it stands for, if only a sample of the log was read.
     """
 
     at_s: float
@@ -98,6 +119,7 @@ class Request:
     is_anonymous: bool = False
     is_loop: bool = False
     is_second_try: bool = False
+    weight: float = 1.0
 
 
 @dataclass(slots=True)
@@ -107,6 +129,7 @@ class Bucket:
     ``counts`` has the following keys. The counts are estimates if only a sample of the log was read.
 
     - "requests", and the name of each `Outcome`, such as "FAILED".
+    - "closed": the requests that got a maintenance page. They count under no other key.
     - "GROUP VALUE", such as "ms 200". The groups are "ms" (the rounded duration) and "client".
     - "OUTCOME.GROUP VALUE", such as "FAILED.status 502". The groups are "status", "path", "server", "client"
       and "ms".
@@ -168,12 +191,55 @@ class Trouble:
 
 
 @dataclass(frozen=True, slots=True)
+class Problem:
+    """A harm that customers suffer now, on a route such as "POST /pay", or on the whole site if that is "".
+
+    - ``is_lasting``: whether it has gone on for long enough to wake somebody.
+    - ``count`` and ``share``: the affected requests since the onset, and their share of the application's requests.
+    - ``example_url``: an affected URL without its query, if that was requested with GET.
+    """
+
+    harm: Harm
+    route: str
+    evidence: str
+    onset_age_s: float
+    is_lasting: bool
+    count: int = 0
+    share: float = 0.0
+    statuses: tuple[str, ...] = ()
+    servers: tuple[str, ...] = ()
+    example_url: str = ""
+
+    def describe(self) -> str:
+        """Return a phrase such as "POST /pay fails: 100 % of 51 requests got 500"."""
+        return f"{self.route or 'the site'} {self.harm}: {self.evidence}"
+
+    def as_trouble(self) -> Trouble:
+        """Return the problem in the terms by which a diagnosis weighs causes."""
+        outcomes = {Harm.LOOPS: Outcome.REDIRECTED, Harm.SLOW: Outcome.SLOW}
+        outcomes |= dict.fromkeys((Harm.REFUSES, Harm.VANISHED), Outcome.REFUSED)
+        outcome = Outcome.ABANDONED if self.statuses[:1] == ("499",) else outcomes.get(self.harm, Outcome.FAILED)
+        return Trouble(
+            outcome, self.onset_age_s, self.count, self.share, 0.0, self.statuses, (self.route,), self.servers
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class CheckResults:
+    """The named URLs that failed at the Unix time ``at_s``, by application."""
+
+    at_s: float = 0.0
+    problems: Mapping[str, tuple[Problem, ...]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
 class Traffic:
     """An application's requests now and before. Rates are per second; a value that is not known is None.
 
     - ``at_s``: the Unix time of the measurement.
     - ``new_client``: the address of a client that has begun to send many requests, and its share of all requests.
     - ``is_unreachable``: whether the requests have stopped, and the operator's computer cannot connect either.
+    - ``problems``: what customers suffer, the worst first. ``is_down`` means that they get almost no page.
     """
 
     application: str
@@ -185,18 +251,32 @@ class Traffic:
     troubles: tuple[Trouble, ...] = ()
     new_client: tuple[str, float] | None = None
     is_unreachable: bool = False
+    problems: tuple[Problem, ...] = ()
+    is_down: bool = False
+
+    @property
+    def state(self) -> str:
+        """What customers get: "served", "slow", "failing" or "down". Status, alerts and the console all use this."""
+        if self.is_down:
+            return "down"
+        if self.is_failing or any(problem.harm is not Harm.SLOW for problem in self.problems):
+            return "failing"
+        return "slow" if self.problems else "served"
 
     @property
     def is_failing(self) -> bool:
         """Whether a significant share of the requests gets no proper answer now."""
-        failures = [trouble for trouble in self.shared_troubles if trouble.outcome.is_failure]
+        failures = [trouble for trouble in self.troubles if trouble.outcome.is_failure and not trouble.only_client]
         share, count = sum(trouble.share for trouble in failures), sum(trouble.count for trouble in failures)
         return share >= FAILING_SHARE and count >= FAILING_COUNT
 
     @property
     def shared_troubles(self) -> tuple[Trouble, ...]:
-        """The troubles that affect more than a single client."""
-        return tuple(trouble for trouble in self.troubles if not trouble.only_client)
+        """The troubles that affect more than a single client, including those that show on one route only."""
+        troubles = {trouble.outcome: trouble for trouble in self.troubles if not trouble.only_client}
+        for trouble in (problem.as_trouble() for problem in self.problems if problem.count):
+            troubles.setdefault(trouble.outcome, trouble)
+        return tuple(troubles.values())
 
     @property
     def is_surging(self) -> bool:
@@ -211,6 +291,8 @@ class Traffic:
     def describe_load(self) -> str:
         """Return the rate and the median duration, each with its usual value if that is much different."""
         text = f"{_format_rate(self.rate)} requests/s" if self.rate else "no requests"
+        if self.troubles and not self.rate:
+            text += " in the last seconds"
         if self.usual_rate and not 0.5 < self.rate / self.usual_rate < 2:
             text += f" (before: {_format_rate(self.usual_rate)}/s)"
         if self.median_ms:
@@ -232,8 +314,14 @@ class Traffic:
             }
             for trouble in self.troubles
         ]
+        problems = [
+            {"kind": problem.harm.name.lower(), "what": problem.describe(), "since_s": round(problem.onset_age_s)}
+            for problem in self.problems
+        ]
         return {
             "name": self.application,
+            "state": self.state,
+            "problems": problems,
             "load": self.describe_load(),
             "requests_per_s": round(self.rate, 2),
             "median_ms": self.median_ms,

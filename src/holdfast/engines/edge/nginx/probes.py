@@ -4,6 +4,7 @@ from functools import partial
 
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.inspection import Inspection, Stage
+from holdfast.core.contract.kinds import HttpTerms
 from holdfast.core.contract.probes import LOCAL_REQUEST_TIMEOUT_S, Call, Probe, call_of, http_request
 from holdfast.engines.edge.nginx.build import ACCESS_LOG, LOCAL_NAME, UNIT, served_certificate_path
 from holdfast.engines.edge.nginx.inspection import read_edge
@@ -24,7 +25,13 @@ def probes(context: Context) -> tuple[Probe, ...]:
 def traffic(context: Context, sample_bytes: int) -> Call:
     """Return the collector that counts the requests in the access log."""
     hosts = {host.address: host.name for host in context.spec.hosts}
-    options = {"path": ACCESS_LOG.path, "hosts_by_address": hosts, "sample_bytes": sample_bytes}
+    options = {
+        "path": ACCESS_LOG.path,
+        "hosts_by_address": hosts,
+        "sample_bytes": sample_bytes,
+        "applications": sorted({binding.server.component for binding in context.bindings_of(HttpTerms)}),
+        "certificate": served_certificate_path(context),
+    }
     return Call(f"{__package__}.service.traffic:collect", options)
 
 

@@ -87,6 +87,7 @@ def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:
             runbook=alert["annotations"].get("runbook", ""),
             runbook_url=alert["annotations"].get("runbook_url", ""),
             acknowledged_by=find_acknowledger(alert, silences),
+            cause=alert["annotations"].get("cause", ""),
         )
         for alert in alerts
     )

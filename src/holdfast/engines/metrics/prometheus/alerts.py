@@ -28,6 +28,7 @@ def _label_template(metric: str, label: str, match_labels: tuple[str, ...] = ("h
 
 
 _MEMBER_ON_HOST = "{{ $labels.member }} on {{ $labels.host }}"
+_WARNING = f"{_MEMBER_ON_HOST}: {_label_template('warning', 'warning', ('host', 'member', 'code'))}"
 _DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 # This alert fires for an hour after a host dies. It is sent to nobody, and only inhibits the alerts that are
 # consequences of that host's failure.
@@ -45,21 +46,74 @@ DEDICATED_ALERTS = {
     Code.SECURITY_UPDATES_PENDING: "SecurityUpdatesOverdue",
     Code.VULNERABILITY_EXPLOITED: "VulnerabilityExploited",
     Code.VULNERABILITY_REMOTE: "VulnerabilityRemote",
+    Code.WORKERS_STALLED: "WorkersStalled",
+    Code.JOB_FAILED: "JobFailed",
+    Code.JOB_OVERRAN: "JobOverdue",
     # Allowing password logins is the owner's choice, and the situation does not get worse over time.
     Code.SSH_PASSWORD_LOGIN: "",
     # An import that still replicates from the old server is waiting for the operator's cutover, as intended.
     Code.IMPORT_FOLLOWING: "",
 }
 _DEDICATED_CODES = "|".join(code.name for code in DEDICATED_ALERTS)
+# The verdict of a judge that has stopped stays in its file, but must neither raise an alert nor keep one going.
+_JUDGED_LATELY = "and on (host) (time() - holdfast_judged_time_seconds < 120)"
+
+
+def _verdict_template(metric: str, matcher: str, text: str, otherwise: str) -> str:
+    """Return an alert template that prints ``text`` for the best-ranked series of a verdict, which is `.` in it."""
+    query = f"printf `holdfast_application_{metric}{{application=%q,{matcher}}} {_JUDGED_LATELY}` $labels.application"
+    series = f'query ({query}) | sortByLabel "rank"'
+    return f"{{{{ with {series} }}}}{{{{ with first . }}}}{text}{{{{ end }}}}{{{{ else }}}}{otherwise}{{{{ end }}}}"
+
+
+def _request_alert(name: str, urgent: bool = True) -> Alert:
+    """Return an alert that passes on the verdict of `service/requests.py`, which has done all the waiting."""
+    state = _verdict_template("state", 'state="down"', " is down", "")
+    what = _verdict_template("problem", f'alert="{name}"', "{{ .Labels.what }}", "customers are affected")
+    title = '{{ if eq .Labels.weak "true" }}Best lead{{ else }}Most likely cause{{ end }}'
+    cause = f"{title}: {{{{ .Labels.cause }}}}{{{{ with .Labels.evidence }}}} ({{{{ . }}}}){{{{ end }}}}"
+    return Alert(
+        name,
+        f'max by (application) (holdfast_application_alerting{{alert="{name}"}} {_JUDGED_LATELY})',
+        f"{{{{ $labels.application }}}}{state}: {what}",
+        _verdict_template("cause", 'rank="0",remedy!=""', "{{ .Labels.remedy }}", "run holdfast diagnose"),
+        for_s=0,
+        urgent=urgent,
+        cause=_verdict_template("cause", 'rank="0"', cause, "No cause has been found yet"),
+        keep_s=60,
+    )
+
+
+def _warning_alert(code: Code, for_s: int, urgent: bool = False) -> Alert:
+    """Return the dedicated alert of an application's warning."""
+    return Alert(
+        DEDICATED_ALERTS[code],
+        f'max by (host, member, code) (holdfast_member_warning{{code="{code.name}"}}) == 1',
+        _WARNING,
+        "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
+        for_s=for_s,
+        urgent=urgent,
+        topic_label="code",
+    )
+
 
 HOST_ALERTS = (
+    _request_alert("RequestsFail"),
+    _request_alert("RequestsSlow", urgent=False),
+    _request_alert("TrafficStopped"),
+    _request_alert("CheckFails"),
+    _warning_alert(Code.WORKERS_STALLED, for_s=0, urgent=True),
+    # Two health checks in a row must see it. A frequent job that a failover has hit succeeds again before that.
+    _warning_alert(Code.JOB_FAILED, for_s=75),
+    _warning_alert(Code.JOB_OVERRAN, for_s=75),
     Alert(
         "HostDown",
         f'up{{job="host"}} == 0 unless on (host) {_BEING_PATCHED}',
         "host {{ $labels.host }} does not answer"
         '{{ with query "holdfast_interruption_seconds > 0" }}; nobody could write to the database for about '
         '{{ . | first | value | printf "%.0f" }} s{{ end }}',
-        "check its power and network; if it is lost for good, set up a new server and run holdfast host replace HOST",
+        "check its power and network; if it is lost for good, set up a new server and run "
+        "holdfast host replace {{ $labels.host }}",
         for_s=5,
         urgent=True,
     ),
@@ -91,16 +145,16 @@ HOST_ALERTS = (
     Alert(
         "MemberWarning",
         f'max by (host, member, code) (holdfast_member_warning{{code!~"{_DEDICATED_CODES}"}}) == 1',
-        f"{_MEMBER_ON_HOST}: {_label_template('warning', 'warning', ('host', 'member', 'code'))}",
+        _WARNING,
         "nothing is broken yet; holdfast status shows it too",
         for_s=900,
         topic_label="code",
     ),
     Alert(
         "HealthChecksStale",
-        'time() - node_textfile_mtime_seconds{file=~".*members.prom"} > 600',
+        'time() - node_textfile_mtime_seconds{file=~".*(members|requests).prom"} > 600',
         "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
-        "on that host: journalctl -u prometheus-members",
+        "on that host: journalctl -u prometheus-members -u prometheus-requests",
     ),
     Alert(
         "RestartOverdue",

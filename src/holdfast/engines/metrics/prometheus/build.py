@@ -28,6 +28,8 @@ from holdfast.engines.metrics.prometheus.spec import MetricsOptions, mail_servic
 
 # *Server* means Prometheus itself. The *mesh* is the connection between the two Alertmanagers.
 EXPORTER_PORT, SERVER_PORT, ALERTMANAGER_PORT, MESH_PORT = 9100, 9090, 9093, 9094
+# Each host's part in the judgement of requests; see `requests.py`.
+REQUESTS_PORT = 9095
 EXPORTER_UNIT = "prometheus-node-exporter.service"
 SERVER_UNIT = "prometheus.service"
 ALERTMANAGER_UNIT = "prometheus-alertmanager.service"
@@ -45,8 +47,11 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     The two hosts that run Prometheus also scrape all exporters, and send alerts to both Alertmanagers.
     """
     exporter_offer = Offer(MetricsTerms(HOST_ALERTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
+    judges = Peer(REQUESTS_PORT, "judgement of requests")
     if host.name not in server_hosts(spec, layer):
-        return Declaration((exporter_offer,))
+        return Declaration((exporter_offer,), peers=(judges,))
+    applications = Need("http", starts_first=False, optional=True, connects=False)
+    checked = (applications,) if MetricsOptions.of(layer).checks else ()
     return Declaration(
         offers=(
             exporter_offer,
@@ -55,8 +60,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Offer(AlertsTerms(receiver=routes.OPERATORS_RECEIVER), ALERTMANAGER_PORT),
             Offer(MetricsStoreTerms(), SERVER_PORT),
         ),
-        needs=(Need("metrics", starts_first=False), Need("alerts", starts_first=False)),
-        peers=(Peer(MESH_PORT, "deduplication of alert notifications"),),
+        needs=(Need("metrics", starts_first=False), Need("alerts", starts_first=False), *checked),
+        peers=(Peer(MESH_PORT, "deduplication of alert notifications"), judges),
         identities=("metrics",),
     )
 
@@ -118,7 +123,11 @@ def _server_parts(context: Context) -> Iterable[Part]:
     settings = rules.configuration(scrape_targets, context.bindings_of(AlertsTerms), rules_path, TLS)
     yield Package("prometheus")
     yield _json_file(config_path, settings, SERVER_UNIT)
-    yield _json_file(rules_path, rules.rules(scrape_targets, runbook_url(context.spec, options)), SERVER_UNIT)
+    yield _json_file(
+        rules_path,
+        rules.rules(scrape_targets, runbook_url(context.spec, options), page_url(context.spec, options)),
+        SERVER_UNIT,
+    )
     arguments = _render_arguments(context, "server.j2", port=SERVER_PORT, keep=options.keep)
     yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
     # If the server cannot open its storage, damaged blocks are moved into quarantine. If all blocks are intact, the

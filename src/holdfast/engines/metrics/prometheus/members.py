@@ -4,6 +4,7 @@ from holdfast.core.contract.context import Context, Drain, Neighbour
 from holdfast.core.contract.parts import Directory, File, Package, Part, running_unit
 from holdfast.core.contract.programs import LIBRARY, launcher_file, probes_file, scopes_file
 from holdfast.core.contract.templates import render
+from holdfast.engines.metrics.prometheus.requests import build_judging_parts
 from holdfast.engines.metrics.prometheus.rules import DEFAULT_INTERVAL_S
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
@@ -11,7 +12,7 @@ TEXTFILE = "/var/lib/prometheus/node-exporter/members.prom"
 SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
-def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
+def build_probing_parts(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
     """Return the files and units that run the probes of ``neighbours``, which are the components on this host."""
     return (
         Package("python3"),
@@ -21,6 +22,7 @@ def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) ->
         launcher_file(PROGRAM, "prometheus members"),
         File(f"/etc/systemd/system/{SERVICE}", _render_unit("members.service")),
         *running_unit(TIMER, _render_unit("members.timer")),
+        *build_judging_parts(context, neighbours),
     )
 
 

@@ -63,9 +63,9 @@ def _scrape_config(name: str, bindings: ScrapeTargets, tls_config: Mapping[str, 
     }
 
 
-def rules(scrape_targets: ScrapeTargets, runbook_url: str) -> dict[str, Any]:
-    """Return the rule groups of all engines. ``runbook_url`` is the page that alerts link to, or ""."""
-    build_rule = partial(_alert_rule, runbook_url=runbook_url)
+def rules(scrape_targets: ScrapeTargets, runbook_url: str, console_url: str) -> dict[str, Any]:
+    """Return the rule groups of all engines. Alerts link to the two URLs, unless those are ""."""
+    build_rule = partial(_alert_rule, runbook_url=runbook_url, console_url=console_url)
     groups: list[dict[str, Any]] = []
     for name, bindings in _group_by_job(scrape_targets).items():
         terms = bindings[0].offer.terms
@@ -79,17 +79,20 @@ def rules(scrape_targets: ScrapeTargets, runbook_url: str) -> dict[str, Any]:
     return {"groups": groups}
 
 
-def _alert_rule(alert: Alert, runbook_url: str) -> dict[str, Any]:
+def _alert_rule(alert: Alert, runbook_url: str, console_url: str) -> dict[str, Any]:
     link = {"runbook_url": f"{runbook_url}#{alert.topic}"} if runbook_url else {}
     runbook = {"runbook": f"holdfast runbook {alert.topic}", **link} if alert.topic else {}
+    page = {"console_url": f"{console_url}#/app/{{{{ $labels.application }}}}"} if console_url else {}
+    cause = {"cause": alert.cause, **page} if alert.cause else {}
     return {
         "alert": alert.name,
         "expr": alert.expression,
         "for": f"{alert.for_s}s",
+        **({"keep_firing_for": f"{alert.keep_s}s"} if alert.keep_s else {}),
         "labels": {
             "severity": "critical" if alert.urgent else "warning",
             # Alertmanager inhibits the alerts with follows="true" after a host has died; see `routes.py`.
             "follows": str(alert.muted_by_dead_host).lower(),
         },
-        "annotations": {"what": alert.message, "remedy": alert.remedy, **runbook},
+        "annotations": {"what": alert.message, "remedy": alert.remedy, **cause, **runbook},
     }

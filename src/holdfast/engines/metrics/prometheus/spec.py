@@ -4,14 +4,16 @@ import re
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Annotated
+from urllib.parse import urlsplit
 
 from pydantic import Field
 
+from holdfast.common.domains import covers
 from holdfast.common.finding import Finding, Severity
 from holdfast.config.fields import Section, Server, matching
 from holdfast.config.options import key_files
 from holdfast.config.options.storage import Days, Word
-from holdfast.config.spec import Layer, Problem, Spec
+from holdfast.config.spec import ApplicationOptions, Layer, Problem, Spec
 from holdfast.core.contract.hooks.history import MovingLayer
 from holdfast.core.contract.hooks.monitoring import MonitoringOptions
 from holdfast.core.contract.parts import Secret
@@ -104,6 +106,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield a problem for a receiver without exactly one channel, or with incomplete mail settings."""
+    yield from _check_urls(spec, layer)
     for index, receiver in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
         channels = [name for name in ("mail", "slack", "teams", "webhook") if getattr(receiver, name)]
@@ -117,6 +120,21 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if receiver.mail and not receiver.mail.server and (receiver.mail.user or not spec.mail):
             hint = "add `server`" if receiver.mail.user else "name your mail service under the top-level key `mail`"
             yield Problem((*path, "mail"), "there is no server to send this mail", hint)
+
+
+def _check_urls(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Yield a problem for each named URL that the cluster's edge does not serve."""
+    applications = spec.of_kind("app") if spec.of_kind("edge") else ()
+    takes_any_name = len(applications) == 1 and not ApplicationOptions.of(applications[0]).domains
+    for index, url_check in enumerate(MetricsOptions.of(layer).checks):
+        path, url = ("layers", layer.name, "checks", index, "url"), urlsplit(url_check.url)
+        if not applications:
+            yield Problem(path, "there is no application behind an edge that could be checked", "remove `checks`")
+        elif ":" in url.netloc or not url.netloc:
+            yield Problem(path, "this URL has a port, or no domain", "write it as https://DOMAIN/PATH")
+        elif not takes_any_name and not covers(spec.domains, url.netloc.lower()):
+            hint = f"only your own sites can be checked: {', '.join(spec.domains)}"
+            yield Problem(path, f"no application has the domain {url.netloc}", hint)
 
 
 def check_file_contents(

@@ -9,7 +9,7 @@ from dataclasses import astuple
 from pathlib import Path
 from typing import Any
 
-from holdfast.core.contract.hooks.traffic import Request
+from holdfast.core.contract.hooks.traffic import CHECK_AGENT, Request
 from holdfast.host import files
 
 # Far more is searched than returned, because a busier application may share the log.
@@ -49,24 +49,32 @@ def _parse(lines: Sequence[bytes], hosts_by_address: Mapping[str, str]) -> Itera
         # The search may begin in the middle of a line, and a full disk truncates lines.
         with suppress(ValueError, KeyError, TypeError):
             fields = json.loads(line.decode(errors="replace"))
-            status, total_s = int(fields["status"]), float(fields["seconds"])
-            is_own_answer = status >= 300 and not fields["server_status"]
-            # WebSockets, maintenance pages and the edge's own refusals say nothing about the application.
-            if status == _SWITCHING_PROTOCOLS or fields["mode"] or is_own_answer:
-                continue
-            # nginx lists the attempts, with " : " between them. The total time would include a slow upload.
-            last_attempt_s = fields["server_seconds"].rpartition(" ")[2].strip("-")
-            yield Request(
-                at_s=float(fields["at"]) - total_s,
-                method=fields["method"],
-                domain=fields["host"],
-                path=fields["uri"],
-                status=status,
-                duration_s=float(last_attempt_s or 0),
-                client=(fields["client"], fields["agent"][-60:]),
-                server=hosts_by_address.get(fields["server"].partition(":")[0], ""),
-                is_anonymous=bool(fields.get("anonymous")),
-                is_loop=bool(fields.get("loop")),
-                # The balancer's order to ask the other release has the status 200.
-                is_second_try=fields["server_status"].startswith("200 : "),
-            )
+            if is_about_application(fields) and (fields["server_status"] or int(fields["status"]) < 300):
+                yield Request(**describe_request(fields, hosts_by_address))
+
+
+def is_about_application(fields: Mapping[str, str]) -> bool:
+    """Return False for WebSockets, maintenance pages, the servers' own checks, and the edge's own refusals."""
+    status = int(fields["status"])
+    is_own_refusal = 300 <= status < 500 and not fields["server_status"]
+    return not (status == _SWITCHING_PROTOCOLS or fields["mode"] or is_own_refusal or fields["agent"] == CHECK_AGENT)
+
+
+def describe_request(fields: Mapping[str, str], hosts_by_address: Mapping[str, str]) -> dict[str, Any]:
+    """Return the fields of the `Request` in a line of the log. Raises KeyError or ValueError for a damaged line."""
+    # nginx lists the attempts, with " : " between them. The total time would include a slow upload.
+    last_attempt_s = fields["server_seconds"].rpartition(" ")[2].strip("-")
+    return {
+        "at_s": float(fields["at"]) - float(fields["seconds"]),
+        "method": fields["method"],
+        "domain": fields["host"],
+        "path": fields["uri"],
+        "status": int(fields["status"]),
+        "duration_s": float(last_attempt_s or 0),
+        "client": (fields["client"], fields["agent"][-60:]),
+        "server": hosts_by_address.get(fields["server"].partition(":")[0], ""),
+        "is_anonymous": bool(fields.get("anonymous")),
+        "is_loop": bool(fields.get("loop")),
+        # The balancer's order to ask the other release has the status 200.
+        "is_second_try": fields["server_status"].startswith("200 : "),
+    }

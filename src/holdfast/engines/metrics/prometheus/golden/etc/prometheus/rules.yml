@@ -35,6 +35,84 @@
    "interval": "5s",
    "rules": [
     {
+     "alert": "RequestsFail",
+     "expr": "max by (application) (holdfast_application_alerting{alert=\"RequestsFail\"} and on (host) (time() - holdfast_judged_time_seconds < 120))",
+     "for": "0s",
+     "keep_firing_for": "60s",
+     "labels": {
+      "severity": "critical",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"RequestsFail\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
+      "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
+      "runbook": "holdfast runbook requestsfail"
+     }
+    },
+    {
+     "alert": "RequestsSlow",
+     "expr": "max by (application) (holdfast_application_alerting{alert=\"RequestsSlow\"} and on (host) (time() - holdfast_judged_time_seconds < 120))",
+     "for": "0s",
+     "keep_firing_for": "60s",
+     "labels": {
+      "severity": "warning",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"RequestsSlow\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
+      "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
+      "runbook": "holdfast runbook requestsslow"
+     }
+    },
+    {
+     "alert": "TrafficStopped",
+     "expr": "max by (application) (holdfast_application_alerting{alert=\"TrafficStopped\"} and on (host) (time() - holdfast_judged_time_seconds < 120))",
+     "for": "0s",
+     "keep_firing_for": "60s",
+     "labels": {
+      "severity": "critical",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"TrafficStopped\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
+      "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
+      "runbook": "holdfast runbook trafficstopped"
+     }
+    },
+    {
+     "alert": "CheckFails",
+     "expr": "max by (application) (holdfast_application_alerting{alert=\"CheckFails\"} and on (host) (time() - holdfast_judged_time_seconds < 120))",
+     "for": "0s",
+     "keep_firing_for": "60s",
+     "labels": {
+      "severity": "critical",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"CheckFails\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
+      "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
+      "runbook": "holdfast runbook checkfails"
+     }
+    },
+    {
+     "alert": "WorkersStalled",
+     "expr": "max by (host, member, code) (holdfast_member_warning{code=\"WORKERS_STALLED\"}) == 1",
+     "for": "0s",
+     "labels": {
+      "severity": "critical",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "remedy": "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
+      "runbook": "holdfast runbook {{ or $labels.code \"WorkersStalled\" | toLower }}"
+     }
+    },
+    {
      "alert": "HostDown",
      "expr": "up{job=\"host\"} == 0 unless on (host) (last_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 1 and min_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 0)",
      "for": "5s",
@@ -44,7 +122,7 @@
      },
      "annotations": {
       "what": "host {{ $labels.host }} does not answer{{ with query \"holdfast_interruption_seconds > 0\" }}; nobody could write to the database for about {{ . | first | value | printf \"%.0f\" }} s{{ end }}",
-      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast host replace HOST",
+      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast host replace {{ $labels.host }}",
       "runbook": "holdfast runbook hostdown"
      }
     },
@@ -66,6 +144,34 @@
   {
    "name": "host",
    "rules": [
+    {
+     "alert": "JobFailed",
+     "expr": "max by (host, member, code) (holdfast_member_warning{code=\"JOB_FAILED\"}) == 1",
+     "for": "75s",
+     "labels": {
+      "severity": "warning",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "remedy": "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
+      "runbook": "holdfast runbook {{ or $labels.code \"JobFailed\" | toLower }}"
+     }
+    },
+    {
+     "alert": "JobOverdue",
+     "expr": "max by (host, member, code) (holdfast_member_warning{code=\"JOB_OVERRAN\"}) == 1",
+     "for": "75s",
+     "labels": {
+      "severity": "warning",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "remedy": "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
+      "runbook": "holdfast runbook {{ or $labels.code \"JobOverdue\" | toLower }}"
+     }
+    },
     {
      "alert": "EngineUnhealthy",
      "expr": "holdfast_member_state{vital=\"true\"} > 1 unless on (host) (last_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 1 and min_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 0)",
@@ -96,7 +202,7 @@
     },
     {
      "alert": "MemberWarning",
-     "expr": "max by (host, member, code) (holdfast_member_warning{code!~\"DISK_NEARLY_FULL|SECURITY_UPDATES_PENDING|VULNERABILITY_EXPLOITED|VULNERABILITY_REMOTE|SSH_PASSWORD_LOGIN|IMPORT_FOLLOWING\"}) == 1",
+     "expr": "max by (host, member, code) (holdfast_member_warning{code!~\"DISK_NEARLY_FULL|SECURITY_UPDATES_PENDING|VULNERABILITY_EXPLOITED|VULNERABILITY_REMOTE|WORKERS_STALLED|JOB_FAILED|JOB_OVERRAN|SSH_PASSWORD_LOGIN|IMPORT_FOLLOWING\"}) == 1",
      "for": "900s",
      "labels": {
       "severity": "warning",
@@ -110,7 +216,7 @@
     },
     {
      "alert": "HealthChecksStale",
-     "expr": "time() - node_textfile_mtime_seconds{file=~\".*members.prom\"} > 600",
+     "expr": "time() - node_textfile_mtime_seconds{file=~\".*(members|requests).prom\"} > 600",
      "for": "60s",
      "labels": {
       "severity": "warning",
@@ -118,7 +224,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
-      "remedy": "on that host: journalctl -u prometheus-members",
+      "remedy": "on that host: journalctl -u prometheus-members -u prometheus-requests",
       "runbook": "holdfast runbook healthchecksstale"
      }
     },

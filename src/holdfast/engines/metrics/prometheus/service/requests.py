@@ -1,0 +1,174 @@
+"""requests SETTINGS: judge what customers get, for the alerts and the console.
+
+Every host answers two questions of the *judges*, which are the hosts that run Prometheus: what its access log shows,
+and what an examination finds. Each judge puts the answers together as `holdfast status` and `holdfast diagnose` do.
+"""
+
+import json
+import ssl
+import sys
+import threading
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from holdfast.common.text import counted
+from holdfast.core.contract.hooks.diagnosis import Lead
+from holdfast.core.contract.hooks.traffic import CHECK_RESULTS, Traffic
+from holdfast.core.status.causes import find_causes
+from holdfast.core.status.examination import list_urls
+from holdfast.core.status.traffic_analysis import assess_logs, list_requests
+from holdfast.engines.metrics.prometheus.service.checks import Checker, UrlCheck
+from holdfast.engines.metrics.prometheus.service.members import format_sample
+from holdfast.engines.metrics.prometheus.service.verdict import format_figures, format_verdict
+from holdfast.host import commands, files, peers, records
+from holdfast.host.probe_runner import load_function
+from holdfast.host.waiting import FOREVER, polls
+
+Data = dict[str, Any]
+
+INTERVAL_S, EXAMINATION_INTERVAL_S, FIRST_CAUSE_WAIT_S = 20.0, 60.0, 10.0
+CONNECT_TIMEOUT_S, LOG_TIMEOUT_S, EXAMINATION_TIMEOUT_S = 3.0, 10.0, 45.0
+MAX_ANSWER_BYTES = 32 * 2**20
+
+
+@dataclass(frozen=True, slots=True)
+class RequestsSettings:
+    """The settings of one host.
+
+    - ``traffic``: the `Call` that reads the access log; empty if the host is no edge.
+    - ``hosts``: the address of each host of this site. ``entrances`` are the addresses at which visitors arrive.
+    """
+
+    address: str
+    port: int
+    tls: Path
+    textfile: Path
+    examine_argv: tuple[str, ...]
+    traffic: Mapping[str, Any]
+    is_judge: bool
+    hosts: Mapping[str, str]
+    edges: tuple[str, ...]
+    has_other_site: bool
+    entrances: tuple[str, ...]
+    checks: tuple[UrlCheck, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """A judge asks for the access log, or with ``onset_age_s`` for an examination; see `examine_host`."""
+
+    onset_age_s: float | None = None
+    now_s: float = 0.0
+    urls: Mapping[str, Sequence[str]] | None = None
+
+
+def serve(settings: RequestsSettings) -> None:
+    """Answer the judges in the background. Only clients with a certificate for metrics are admitted."""
+    one_examination = threading.Semaphore()
+
+    def answer(connection: ssl.SSLSocket) -> None:
+        question = next(peers.receive(Question, connection, CONNECT_TIMEOUT_S))
+        connection.settimeout(LOG_TIMEOUT_S)
+        if question.onset_age_s is None:
+            connection.sendall(json.dumps(load_function(settings.traffic)()).encode() + b"\n")
+            return
+        # Two examinations at once would measure each other. They need a process, because they fork.
+        with one_examination:
+            argv = (*settings.examine_argv, records.to_json(question))
+            result = commands.run(argv, EXAMINATION_TIMEOUT_S).as_text()
+        if result.exit_code:
+            print(f"the examination has failed with exit code {result.exit_code}: {result.stderr[-500:]}")
+        connection.sendall(b"{}\n" if result.exit_code else result.stdout.encode())
+
+    server = peers.TlsServer(settings.tls, answer, CONNECT_TIMEOUT_S, client_ca="clients.crt")
+    server.listen((settings.address, settings.port))
+
+
+class Judge:
+    """Judges the requests, and has the hosts examined in the background while customers are harmed."""
+
+    def __init__(self, settings: RequestsSettings) -> None:
+        self._settings = settings
+        self._checker = Checker(settings.checks, settings.entrances)
+        self._examiner = ThreadPoolExecutor(1)
+        self._examination: Future[dict[str, list[Lead]]] | None = None
+        self._causes: dict[str, list[Lead]] = {}
+        self._examined_s, self._examined_names = 0.0, set[str]()
+
+    def judge(self) -> Iterator[str]:
+        """Yield the metrics of one round."""
+        settings, checks = self._settings, self._checker.run()
+        if settings.checks:
+            records.write(Path(CHECK_RESULTS), checks)
+        logs_by_host, _ = self._ask(settings.edges, Question(), LOG_TIMEOUT_S)
+        logs = list(logs_by_host.values())
+        is_complete = len(logs) == len(settings.edges)
+        judgements = assess_logs(logs, is_complete, checks, may_have_moved=settings.has_other_site)
+        self._update_causes([traffic for traffic in judgements if traffic.problems])
+        for traffic in judgements:
+            yield from format_verdict(traffic, self._causes.get(traffic.application, ()), self._examined_s)
+            yield from format_figures(traffic, list_requests(logs, traffic.application))
+        examined = f"requests at {', '.join(logs_by_host) or 'no host'}; {counted(len(settings.checks), 'named URL')}"
+        yield format_sample("judged_time_seconds", {"examined": examined}, round(time.time()))
+
+    def _update_causes(self, harmed: Sequence[Traffic]) -> None:
+        """Start an examination if one is due, and take the result of one that has ended."""
+        names = {traffic.application for traffic in harmed}
+        self._examined_names &= names
+        is_due = names > self._examined_names or time.time() - self._examined_s >= EXAMINATION_INTERVAL_S
+        if harmed and is_due and not self._examination:
+            self._examined_s, self._examined_names = time.time(), names
+            self._examination = self._examiner.submit(self._examine, harmed)
+            # The first message should have the cause, but must not wait long for it.
+            wait([self._examination], FIRST_CAUSE_WAIT_S if names - self._causes.keys() else 0)
+        if self._examination and self._examination.done():
+            # A diagnosis that fails must not cost the alert.
+            if error := self._examination.exception():
+                print(f"no cause could be found: {error!r}")
+            self._causes, self._examination = {} if error else self._examination.result(), None
+        self._causes = {name: leads for name, leads in self._causes.items() if name in names}
+
+    def _examine(self, harmed: Sequence[Traffic]) -> dict[str, list[Lead]]:
+        # The newest incident is the one that nobody has been told about yet.
+        onset_age_s = min(traffic.problems[0].onset_age_s for traffic in harmed)
+        question = Question(onset_age_s, harmed[0].at_s, list_urls(harmed))
+        answers, failures = self._ask(self._settings.hosts, question, 2 * EXAMINATION_TIMEOUT_S)
+        examined = {host: answer for host, answer in answers.items() if answer}
+        return {traffic.application: find_causes(traffic, examined, sorted(failures)) for traffic in harmed}
+
+    def _ask(
+        self, hosts: Iterable[str], question: Question, timeout_s: float
+    ) -> tuple[dict[str, Data], dict[str, str]]:
+        """Return the hosts' answers, and the reasons of those that gave none."""
+        settings = self._settings
+        context = peers.anonymous_tls_context(settings.tls)
+        context.load_cert_chain(settings.tls / "client.crt", settings.tls / "client.key")
+
+        def ask_host(host: str) -> Data:
+            address = settings.hosts[host], settings.port
+            with peers.open_tls_socket(address, host, context, CONNECT_TIMEOUT_S) as connection:
+                peers.send(connection, question)
+                return next(peers.receive(Data, connection, timeout_s, MAX_ANSWER_BYTES))
+
+        return peers.query_peers(hosts, ask_host)
+
+
+def main(settings_path: str) -> None:
+    """Serve, and on a judge write the metrics, until systemd stops the unit."""
+    settings = records.read(RequestsSettings, Path(settings_path))
+    serve(settings)
+    if not settings.is_judge:
+        # The host may have been a judge before.
+        settings.textfile.unlink(missing_ok=True)
+        threading.Event().wait()
+    judge = Judge(settings)
+    for _ in polls(FOREVER, INTERVAL_S):
+        files.replace(settings.textfile, "".join(judge.judge()))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

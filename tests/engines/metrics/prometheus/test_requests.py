@@ -1,0 +1,125 @@
+"""The servers' judgement of requests: its settings, the named URLs, and the metrics that carry the verdict."""
+
+import threading
+from collections.abc import Iterator
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from holdfast.config.errors import SpecError
+from holdfast.core.contract.hooks.diagnosis import Lead
+from holdfast.core.contract.hooks.inspection import Stage
+from holdfast.core.contract.hooks.traffic import CheckResults, Harm, Problem, Traffic
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import File, unescape_content
+from holdfast.core.status.traffic_analysis import assess_logs
+from holdfast.engines.metrics.prometheus.requests import SETTINGS
+from holdfast.engines.metrics.prometheus.service.checks import Checker, UrlCheck, find_failure
+from holdfast.engines.metrics.prometheus.service.requests import RequestsSettings
+from holdfast.engines.metrics.prometheus.service.verdict import format_verdict
+from holdfast.host import records
+from tests.support.cluster_files import build_design
+
+TEXT = """\
+name: shop
+hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
+layers:
+  edge: {vip: 10.5.0.9}
+  shop: {kind: app, source: s, command: x, domains: [shop.example, "*.shop.example"]}
+  blog: {kind: app, source: s, command: x, domains: [shop.example], path: /blog}
+  metrics: {hosts: [a, b], checks: [CHECKS]}
+"""
+
+
+def settings_of(host: str, checks: str) -> RequestsSettings:
+    parts = build_design(TEXT.replace("CHECKS", checks)).parts[Member("prometheus", host)]
+    (file,) = (part for part in parts if isinstance(part, File) and part.path == SETTINGS)
+    return records.parse(RequestsSettings, unescape_content(file.content))
+
+
+def test_two_hosts_judge_and_each_url_belongs_to_its_application() -> None:
+    urls = ("shop.example", "shop.example/blog/1", "shop.example/blogger", "x.shop.example/blog")
+    checks = ", ".join(f"{{url: 'https://{url}', contains: '@@pki/ca.key@@'}}" for url in urls)
+    judge, other = settings_of("a", checks), settings_of("c", checks)
+    assert [check.application for check in judge.checks] == ["shop", "blog", "shop", "shop"]
+    assert (judge.is_judge, judge.entrances, judge.checks[0].contains) == (True, ("10.5.0.9",), "@@pki/ca.key@@")
+    assert (other.is_judge, other.checks, other.traffic["options"]["applications"]) == (False, (), ["blog", "shop"])
+
+
+@pytest.mark.parametrize(
+    ("url", "message"),
+    [("https://other.example/", "no application has the domain"), ("https://shop.example:8443/", "has a port")],
+)
+def test_only_the_clusters_own_sites_can_be_checked(url: str, message: str) -> None:
+    with pytest.raises(SpecError, match=message):
+        settings_of("a", f"{{url: '{url}'}}")
+
+
+class Site(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        answers = {
+            "/loop": (302, {"Location": "/loop"}),
+            "/moved": (301, {"Location": "/"}),
+            "/cookie": (200, {}) if self.headers["Cookie"] else (302, {"Location": "/cookie", "Set-Cookie": "a=1"}),
+            "/closed": (503, {"X-Holdfast-Mode": "maintenance"}),
+            "/": (200, {}),
+        }
+        status, headers = answers.get(self.path, (500, {}))
+        self.send_response(status)
+        for header in headers.items():
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(b"Welcome")
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), Site) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://shop.example:{server.server_port}"
+        server.shutdown()
+
+
+@pytest.mark.parametrize(
+    ("path", "options", "failure"),
+    [
+        ("/moved", {"contains": "Welcome"}, ""),
+        ("/moved", {"status": 301}, ""),
+        ("/cookie", {}, ""),
+        ("/closed", {}, ""),
+        ("/", {"contains": "Cart"}, "its answer lacks the text 'Cart'"),
+        ("/", {"status": 401}, "it answers 200 instead of 401"),
+        ("/loop", {}, "it redirects in a loop"),
+        ("/broken", {}, "it answers 500"),
+    ],
+)
+def test_a_check_says_what_is_wrong(site: str, path: str, options: dict[str, object], failure: str) -> None:
+    assert find_failure(UrlCheck("shop", site + path, **options), ["127.0.0.1"]) == failure
+
+
+def test_a_check_that_fails_twice_lowers_the_state_until_its_result_is_old(site: str) -> None:
+    checker = Checker([UrlCheck("shop", f"{site}/broken?key=secret")], ["127.0.0.1"])
+    assert not checker.run().problems
+    results = records.parse(CheckResults, records.to_json(checker.run()))
+    log = {"now_s": results.at_s, "applications": ["shop"], "counts": {}, "requests": {}, "certificate_ends_s": None}
+    (traffic,) = assess_logs([log], True, results)
+    (problem,) = traffic.problems
+    assert (traffic.state, problem.is_lasting) == ("failing", False)
+    assert problem.describe() == f"{site}/broken fails its check: it answers 500"
+    assert assess_logs([log], True, replace(results, at_s=results.at_s - 300))[0].state == "served"
+
+
+def test_only_a_lasting_problem_raises_an_alert_and_its_texts_are_no_markup() -> None:
+    problems = (Problem(Harm.FAILS, "GET /", '"x"', 70, True), Problem(Harm.SLOW, "GET /a", "2 s", 30, False))
+    cause = Lead(80, "log", Stage.HOST, ("a",), "[a](b)\n<!channel>", ("3 times",), "mend it")
+    lines = list(format_verdict(Traffic("shop", 100, 1, 1, 1, 1, problems=problems), [cause], 90))
+    assert [line for line in lines if "_alerting" in line] == [
+        'holdfast_application_alerting{application="shop",alert="RequestsFail"} 1\n'
+    ]
+    assert lines[1].endswith('route="GET /",what="GET / fails: \\"x\\""} 30\n')
+    assert not set("<>[]") & set(lines[-1])
+    assert lines[-1].count("\n") == 1
