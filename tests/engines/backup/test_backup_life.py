@@ -31,6 +31,7 @@ from holdfast.host import commands, records, restore_tests, restored_copies
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next_test
 from holdfast.host.restored_copies import RestoredCopy
+from tests.support.backups import full
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
 
@@ -293,6 +294,23 @@ def test_a_failed_backup_stands_until_a_later_one_or_another_archiver() -> None:
     assert not unresolved_failures(
         last, {"d": RepositoryState(last_backup_at=NOON - 60)}, is_other_responsible=False
     ), "both have left"
+
+
+@pytest.mark.parametrize(
+    ("tests", "is_reported"),
+    [([(60, "")], False), ([(-60, "")], True), ([(60, ""), (90, "failed")], True), ([], True)],
+)
+def test_a_failed_restore_test_stands_until_any_host_passes_a_later_one(
+    tests: list[tuple[int, str]], is_reported: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    catalog = [replace(full(NOON - DAY_S, 1), tested_at=NOON + after_s, fault=fault) for after_s, fault in tests]
+    catalog.append(replace(full(NOON, 1, place="c"), tested_at=NOON + HOUR_S))
+    monkeypatch.setattr(archive_progress, "FOLDER", tmp_path)
+    monkeypatch.setattr(archive, "read_catalog", lambda _: (catalog, {}))
+    archive_progress.update_progress(test_results={"b": RestoreTest(NOON, "no room")})
+    archive.forget_superseded_tests(None)
+    found = read_archive(records.dump({"now": NOON, "note": archive_progress.read_progress()}))
+    assert (Code.RESTORE_TEST_FAILED in found.warnings) == is_reported
 
 
 def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(

@@ -99,6 +99,7 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     state = fetch_state(facts, facts.host)
     # When backups are turned off, `holdfast apply` empties the list of repositories before it removes this timer.
     repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archiver(facts, state) else {}
+    previous_run_at = read_progress().timer_ran_at
     update_progress(timer_ran_at=time.time(), repositories=repositories)
     # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
     # full backup would slow that member down, so the backup waits for the usual archiver, even if it becomes overdue.
@@ -111,6 +112,23 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
         update_progress(last_run=replace(last_run, errors=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
         commands.systemctl("start", "--no-block", NAMES.backup_unit).stdout_or_raise()
+    # Listing the repositories is slow, so only the first run in each period does it.
+    if facts.repositories and time.time() // STALE_AFTER_S != previous_run_at // STALE_AFTER_S:
+        forget_superseded_tests(facts)
+
+
+def forget_superseded_tests(facts: GaleraFacts) -> None:
+    """Forget this host's failed restore test of each repository whose latest test, on another host, has passed."""
+    if not any(test.failure_reason for test in read_progress().test_results.values()):
+        return
+    catalog, _errors = read_catalog(facts)
+    last_tested = {entry.repository: entry for entry in sorted(catalog, key=lambda entry: entry.tested_at)}
+    results = dict(read_progress().test_results)
+    for repository, backup in last_tested.items():
+        test = results.get(repository, RestoreTest())
+        if test.failure_reason and not backup.fault and backup.tested_at > test.started_at:
+            results[repository] = replace(test, failure_reason="")
+    update_progress(test_results=results)
 
 
 def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -> dict[str, RepositoryState]:
