@@ -12,10 +12,11 @@ import asyncssh
 import pytest
 from ruamel.yaml import YAML
 
+from holdfast.config.options.storage import S3, Sftp
 from holdfast.core.service.protocol import Data
 from holdfast.features.backup.service.canary import answer
 from holdfast.host.errors import HostError
-from tests.support.lab.storage import LIMITED, USER, s3_storage, sftp_storage
+from tests.support.lab.storage import LIMITED, USER, Throttle, make_certificate, s3_proxy, s3_storage, sftp_storage
 
 pytestmark = pytest.mark.slow
 
@@ -39,7 +40,8 @@ def request_for(place: str, folder: Path) -> Data:
     (options,) = YAML(typ="safe").load(place).values()
     for name in options.keys() & {"secret_key", "ca", "key", "known_hosts"}:
         Path(shutil.copy(folder / options[name], folder / f"1.{name}")).chmod(0o600)
-    return {"storage": options | {"region": "us-east-1"}, "keys": f"{folder}/1.", "folder": "shop"}
+    storage = (S3 if "bucket" in options else Sftp)(**options)
+    return {"storage": storage.connection, "keys": f"{folder}/1.", "folder": "shop"}
 
 
 @pytest.fixture(scope="module")
@@ -68,13 +70,35 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Data]:
     ],
 )
 def test_a_bucket(s3: Data, bucket: str, key: str, verdict: str, why: str) -> None:
-    found = answer(s3 | {"storage": s3["storage"] | {"bucket": bucket, "access_key": key}})
+    found = answer(s3 | {"storage": s3["storage"] | {"prefix": f"/{bucket}/", "access_key": key}})
     assert (found["verdict"], why in found["reason"]) == (verdict, True), found
 
 
 def test_a_wrong_key_is_no_protection(s3: Data) -> None:
     with pytest.raises(HostError, match="403"):
         answer(s3 | {"storage": s3["storage"] | {"access_key": "nobody"}})
+
+
+@pytest.mark.parametrize(
+    ("is_locked", "verdict", "why"), [(False, "deletable", "no versions"), (True, "locked", "completed and expired")]
+)
+def test_a_bucket_of_r2(is_locked: bool, verdict: str, why: str, tmp_path: Path) -> None:
+    """R2 is imitated: it throttles, names versions that it does not keep, and has a code of its own for locks."""
+    throttle = Throttle(nth=2)
+
+    def r2(method: str, path: str) -> tuple[int, str]:
+        if refusal := throttle(method, path):
+            return refusal
+        if "versionId" in path:
+            return 501, "NotImplemented"
+        return (403, "ObjectLockedByBucketPolicy") if is_locked and method == "DELETE" else (200, "")
+
+    make_certificate("127.0.0.1", tmp_path)
+    (tmp_path / "secret").write_text("secret")
+    with s3_proxy("127.0.0.1", tmp_path, r2) as port:
+        options = f'endpoint: "127.0.0.1:{port}", bucket: shop, access_key: me, secret_key: secret, ca: store.crt'
+        found = answer(request_for(f"{{s3: {{{options}}}}}", tmp_path))
+    assert (found["verdict"], why in found["reason"], bool(throttle.refused)) == (verdict, True, True), found
 
 
 class NoRemoval(asyncssh.SFTPServer):

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import Field
 
 from holdfast.config.fields import Section, Server, matching
 from holdfast.config.options.retention import DEFAULT_RETENTION
+from holdfast.config.options.s3_providers import DEFAULT_REGION, Provider, Style, find_provider
 from holdfast.config.spec import Layer, Options, Spec
 from holdfast.core.contract.parts import File, Package, Part, Secret, value_mark
 
@@ -37,13 +38,25 @@ class OffsiteStorage(Section):
         """The paths of this storage's key and certificate files, by option name."""
         raise NotImplementedError
 
+    @property
+    def connection(self) -> dict[str, Any]:
+        """The options, completed with all that follows from them, for Holdfast's own requests."""
+        return self.model_dump()
+
 
 class S3(OffsiteStorage):
     """A bucket of any object storage that speaks the S3 protocol."""
 
     endpoint: Server = Field(description="HTTPS endpoint, such as s3.eu-central-1.amazonaws.com or NAME:PORT.")
     bucket: Bucket = Field(description="An existing bucket. Backups are stored in a folder named after the cluster.")
-    region: Word = Field(default="us-east-1", description="The bucket's region; most self-hosted stores ignore it.")
+    region: Word | None = Field(
+        default=None, description="The bucket's region. By default that of a known endpoint, or else us-east-1."
+    )
+    style: Style | None = Field(
+        default=None,
+        description="Whether requests name the bucket in the `host` name or in the `path`. By default what a known "
+        "endpoint needs, or else `path`.",
+    )
     access_key: Word = Field(description="The access key ID.")
     secret_key: str = Field(min_length=1, description="File beside the cluster file with the access key's secret.")
     ca: str = Field(default="", description="For a self-hosted store: the file with its CA certificate (PEM).")
@@ -57,6 +70,45 @@ class S3(OffsiteStorage):
     def files(self) -> Mapping[str, str]:
         """The secret key, and the CA certificate if there is one."""
         return {"secret_key": self.secret_key} | ({"ca": self.ca} if self.ca else {})
+
+    @property
+    def hostname(self) -> str:
+        """The endpoint without its port."""
+        return self.endpoint.partition(":")[0]
+
+    @property
+    def port(self) -> int:
+        """The endpoint's port."""
+        return int(self.endpoint.partition(":")[2] or 443)
+
+    @property
+    def provider(self) -> Provider:
+        """What the endpoint says about the storage."""
+        return find_provider(self.hostname)
+
+    @property
+    def signing_region(self) -> str:
+        """The region for which requests are signed."""
+        return self.region or self.provider.region or DEFAULT_REGION
+
+    @property
+    def request_style(self) -> Style:
+        """Where requests name the bucket. A certificate for *.ENDPOINT does not cover a name with dots."""
+        return self.style or ("path" if "." in self.bucket else self.provider.styles[0])
+
+    @property
+    def request_hostname(self) -> str:
+        """The name of the server that takes the requests."""
+        return f"{self.bucket}.{self.hostname}" if self.request_style == "host" else self.hostname
+
+    @property
+    def connection(self) -> dict[str, Any]:
+        """The options with the ``region`` in use, the ``server`` of requests, and the ``prefix`` of their paths."""
+        return self.model_dump() | {
+            "region": self.signing_region,
+            "server": self.request_hostname + ("" if self.port == 443 else f":{self.port}"),
+            "prefix": "/" if self.request_style == "host" else f"/{self.bucket}/",
+        }
 
 
 class Sftp(OffsiteStorage):

@@ -31,7 +31,7 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
                 # The names of a repository's key files begin with its number and a dot. Send that path prefix.
                 keys = f"{key_folders[host]}/{repository.number}."
                 request = CanaryRequest(
-                    storage=repository.offsite.model_dump(), folder=offsite_folder_of(site_spec), keys=keys
+                    storage=repository.offsite.connection, folder=offsite_folder_of(site_spec), keys=keys
                 )
                 attempts.append(_try_canary(repository.offsite, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from holdfast.cli.terminal import say
 from holdfast.common.errors import UsageError
+from holdfast.config.options.s3_providers import OTHER, find_provider
 from holdfast.features.init.compose.layer import Options
 from holdfast.features.init.new_files import write_files
 from holdfast.features.init.planning.first_file import BACKUP_KEY_FILE
@@ -43,7 +44,8 @@ def read_backup_destination(address: str, folder: Path) -> Options | None:
         write_files(folder, {BACKUP_KEY_FILE: f"{secret}\n"}, mode=0o600)
         say(f"wrote {key_file}. Keep it out of git.")
     bucket = {"endpoint": server, "bucket": path[1:], "access_key": user, "secret_key": BACKUP_KEY_FILE}
-    # An endpoint such as s3.eu-central-1.amazonaws.com contains the region.
-    if region_match := re.fullmatch(r"s3\.([\w-]+)\.[\w-]+\.[\w.]+", server):
+    # Many other providers also write the region into the endpoint. That is a guess, so it goes into the file.
+    region_match = re.fullmatch(r"s3\.([\w-]+)\.[\w-]+\.[\w.]+", server)
+    if region_match and find_provider(server) is OTHER:
         bucket["region"] = region_match[1]
     return {"s3": bucket}

@@ -9,6 +9,7 @@ from holdfast.core.contract.probes import State
 from holdfast.engines.backup.pgbackrest.build import UPLOAD_RESULTS
 from holdfast.engines.backup.pgbackrest.readings import read_backup
 from holdfast.engines.backup.pgbackrest.service import cluster_state as state
+from holdfast.engines.backup.pgbackrest.service import engine
 from holdfast.host import records
 from tests.support.file_backups import read, write
 
@@ -38,7 +39,7 @@ def test_the_probe_reads_the_note_that_the_program_writes() -> None:
 @pytest.fixture
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """This computer as the host of a repository."""
-    monkeypatch.setattr(state, "PGBACKREST", shutil.which("pgbackrest") or pytest.skip("no pgbackrest here"))
+    monkeypatch.setattr(engine, "PGBACKREST", shutil.which("pgbackrest") or pytest.skip("no pgbackrest here"))
     for name, file in {"STATE": "STATE", "UPLOAD_RESULTS_FILE": "SENT", "REPOSITORY_CONFIG": "OWN"}.items():
         monkeypatch.setattr(state, name, tmp_path / file)
     return tmp_path / "repository"

@@ -9,7 +9,8 @@ from holdfast.common.debian import Debian
 from holdfast.common.finding import Finding, Severity
 from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options import key_files, storage
-from holdfast.config.options.storage import BackupOptions, Repository, exposed_hosts, repositories
+from holdfast.config.options.s3_providers import AWS, DEFAULT_REGION, OTHER, find_provider
+from holdfast.config.options.storage import S3, BackupOptions, Repository, exposed_hosts, repositories
 from holdfast.config.spec import Layer, Problem, Spec
 
 # The maximum number of repositories that pgBackRest supports.
@@ -72,6 +73,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if len(destinations) != 1:
             message = "a repository needs exactly one of `hosts`, `s3` and `sftp`"
             yield Problem(path, message, "write each as a separate item under `to`")
+        if target.s3:
+            for option, message, hint in _find_address_errors(target.s3):
+                yield Problem((*path, "s3", option), message, hint)
         for host_index, host in enumerate(target.hosts):
             host_path = (*path, "hosts", host_index)
             if host not in known_hosts:
@@ -83,6 +87,27 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         message = f"there can be {MAX_REPOSITORIES} repositories at most"
         yield Problem(("layers", layer.name, "to"), message, "remove some")
     yield from _check_offsite_state(spec, layer)
+
+
+def _find_address_errors(s3: S3) -> Iterator[tuple[str, str, str]]:
+    """Yield the option, the message and a hint for each setting with which no request would reach the bucket."""
+    provider, is_host_style = s3.provider, s3.request_style == "host"
+    bare_endpoint = s3.hostname.removeprefix(f"{s3.bucket}.")
+    # An endpoint with the bucket in it works in the style `path`, where all keys begin with the bucket's name.
+    if bare_endpoint != s3.hostname and find_provider(bare_endpoint).styles[0] == "host":
+        yield "endpoint", "the endpoint must not contain the bucket", f"write {bare_endpoint}"
+    elif is_host_style and re.fullmatch(r"[\d.]+", s3.hostname):
+        yield "style", "the style `host` needs an endpoint with a DNS name", "write the name, or `style: path`"
+    elif "." in s3.bucket and (provider is not OTHER if is_host_style else "path" not in provider.styles):
+        hint = "leave `style` out" if "path" in provider.styles else "use a bucket without dots"
+        yield "bucket", f"the certificate of {provider.name} does not cover a bucket's name with dots", hint
+    elif s3.request_style not in provider.styles:
+        yield "style", f"{provider.name} refuses the style `{s3.request_style}`", "leave `style` out"
+    # The global endpoint of AWS finds a bucket of any region, but only by the bucket's host name.
+    served_region = provider.region or (s3.signing_region if is_host_style else DEFAULT_REGION)
+    if provider.name == AWS.name and s3.signing_region != served_region:
+        message = f"{s3.hostname} does not serve this bucket in the region {s3.signing_region}"
+        yield "region", message, "write the endpoint of the bucket's region, and leave `region` out"
 
 
 def _check_offsite_state(spec: Spec, layer: Layer) -> Iterator[Problem]:

@@ -23,16 +23,14 @@ def storage_settings(
 
 
 def _s3_settings(storage: S3, folder: str, secret_prefix: str, credential_prefix: str) -> Mapping[str, str]:
-    hostname, _, port = storage.endpoint.partition(":")
     return {
         "type": "s3",
         "path": f"/{folder}",
-        "s3-endpoint": hostname,
-        **({"storage-port": port} if port else {}),
+        "s3-endpoint": storage.hostname,
+        **({"storage-port": str(storage.port)} if ":" in storage.endpoint else {}),
         "s3-bucket": storage.bucket,
-        "s3-region": escape_marks(storage.region),
-        # The style "host" needs a DNS name for each bucket, which self-hosted S3 servers do not have.
-        "s3-uri-style": "host" if hostname.endswith(".amazonaws.com") else "path",
+        "s3-region": escape_marks(storage.signing_region),
+        "s3-uri-style": storage.request_style,
         "s3-key": escape_marks(storage.access_key),
         "s3-key-secret": value_mark(f"{secret_prefix}/secret_key"),
         **({"storage-ca-file": f"{credential_prefix}ca"} if storage.ca else {}),

@@ -13,11 +13,9 @@ def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> 
     """
     match storage:
         case S3():
-            host, _, port = storage.endpoint.partition(":")
-            # Self-hosted S3 servers usually have no DNS name for each bucket, so the bucket goes into the URL's path.
-            bucket_lookup = "dns" if storage.endpoint.endswith(".amazonaws.com") else "path"
+            bucket_lookup = "dns" if storage.request_style == "host" else "path"
             return {
-                "address": (host, int(port or 443)),
+                "address": (storage.request_hostname, storage.port),
                 "repository": f"s3:https://{storage.endpoint}/{storage.bucket}/{folder}",
                 "options": [
                     f"--option=s3.bucket-lookup={bucket_lookup}",
@@ -25,7 +23,7 @@ def storage_settings(storage: OffsiteStorage, folder: str, path_prefix: str) -> 
                 ],
                 "environment": {
                     "AWS_ACCESS_KEY_ID": escape_marks(storage.access_key),
-                    "AWS_DEFAULT_REGION": escape_marks(storage.region),
+                    "AWS_DEFAULT_REGION": escape_marks(storage.signing_region),
                 },
                 "secrets": {"AWS_SECRET_ACCESS_KEY": f"{path_prefix}secret_key"},
             }

@@ -12,6 +12,7 @@ import time
 from base64 import b64encode
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path, PurePath
@@ -23,12 +24,21 @@ from holdfast.core.service.protocol import Data, Helper
 from holdfast.features.backup.canary_result import Verdict
 from holdfast.host import commands
 from holdfast.host.errors import HostError
+from holdfast.host.waiting import retry_call
 
 TIMEOUT_S = 30.0
 CONTENT = b"Written by holdfast backup check. You may delete it.\n"
+# R2 accepts one write per second to an object.
+RETRY_INTERVAL_S = 1.5
+# The error codes of R2 and OSS for a lock that covers a whole bucket, which has no versions.
+BUCKET_LOCK_CODES = ("ObjectLockedByBucketPolicy", "FileImmutable")
 # A verdict, and the reason for it.
 Outcome = tuple[Verdict, str]
 CANARY_SURVIVED = (Verdict.PROTECTED, "the canary could be neither deleted nor overwritten")
+BUCKET_LOCKED = (
+    Verdict.LOCKED,
+    "the bucket's lock also keeps backups from being completed and expired: remove it, or use another storage",
+)
 
 
 class CanaryRequest(TypedDict):
@@ -46,7 +56,7 @@ def answer(request: CanaryRequest) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
     The request has these fields:
-    - ``storage``: the options of the off-site storage.
+    - ``storage``: the off-site storage's `connection`.
     - ``folder``: the folder in that storage that holds the backups.
     - ``keys``: the path prefix of the storage's key files on this server.
     """
@@ -65,10 +75,15 @@ def answer(request: CanaryRequest) -> Data:
 
 
 class Reply(NamedTuple):
-    """Whether a request was ``allowed``, and the object ``version`` that it created; "" without versioning."""
+    """Whether a request was ``allowed``, the ``version`` that it created, and its error ``code``; "" for none."""
 
     allowed: bool
     version: str
+    code: str
+
+
+class BusyError(HostError):
+    """The storage asks for a request to be repeated later."""
 
 
 @dataclass(frozen=True)
@@ -80,13 +95,12 @@ class S3Object:
     name: str
 
     def send_request(self, method: str, version: str = "", body: bytes = b"", bypass_lock: bool = False) -> Reply:
-        """Send a request. Raises OSError, HTTPException, or HostError for any error other than denied access."""
-        host, bucket = self.storage["endpoint"], self.storage["bucket"]
-        is_virtual_hosted = host.endswith(".amazonaws.com") and "." not in bucket
-        if is_virtual_hosted:
-            host, path = f"{bucket}.{host}", f"/{self.name}"
-        else:
-            path = f"/{bucket}/{self.name}"
+        """Send a request. Raises OSError, HTTPException, or HostError for any error other than a refusal."""
+        send = partial(self._send_once, method, version, body, bypass_lock)
+        return retry_call(send, (BusyError,), TIMEOUT_S, RETRY_INTERVAL_S)
+
+    def _send_once(self, method: str, version: str, body: bytes, bypass_lock: bool) -> Reply:
+        host, path = self.storage["server"], self.storage["prefix"] + self.name
         query = f"versionId={quote(version, safe='')}" if version else ""
         headers = {"host": host} | ({"x-amz-bypass-governance-retention": "true"} if bypass_lock else {})
         if body:
@@ -102,12 +116,18 @@ class S3Object:
             response_text = reply.read(4096).decode(errors="replace")
         code = response_text.partition("<Code>")[2].partition("<")[0]
         # MinIO reports a locked version with a different error code, and the text "WORM" (write once, read many).
-        refused = code == "AccessDenied" or "WORM" in response_text
+        refused = code in ("AccessDenied", *BUCKET_LOCK_CODES) or "WORM" in response_text
+        # R2 gives every object a version, although it keeps none, and rejects requests that name one.
+        lacks_versions = bool(version) and reply.status == HTTPStatus.NOT_IMPLEMENTED
         allowed = reply.status < HTTPStatus.MULTIPLE_CHOICES
-        if not allowed and not refused:
-            raise HostError(f"the {method} request for the canary file failed with {reply.status} {code}")
+        if not (allowed or refused or lacks_versions):
+            is_busy = reply.status in (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE)
+            error_type = BusyError if is_busy else HostError
+            raise error_type(f"the {method} request for the canary file failed with {reply.status} {code}")
         new_version = reply.getheader("x-amz-version-id", "null")
-        return Reply(allowed, "" if new_version == "null" else new_version)
+        return Reply(
+            allowed, "" if new_version == "null" else new_version, "NotImplemented" if lacks_versions else code
+        )
 
     def _sign_headers(
         self, method: str, path: str, query: str, headers: dict[str, str], body: bytes
@@ -130,13 +150,18 @@ class S3Object:
 
 def try_destroy_in_bucket(canary: S3Object) -> Outcome:
     """Try each way to destroy an object. Raises the same errors as `S3Object.send_request`."""
-    written, version = canary.send_request("PUT", body=CONTENT)
+    written, version, _ = canary.send_request("PUT", body=CONTENT)
     if not written:
         raise HostError("the access key is not allowed to write the canary file")
+    deletion = canary.send_request("DELETE", version)
+    if version and deletion.code == "NotImplemented":
+        version, deletion = "", canary.send_request("DELETE")
+    if deletion.code in BUCKET_LOCK_CODES:
+        return BUCKET_LOCKED
     if not version:
-        destroyed = canary.send_request("DELETE").allowed or canary.send_request("PUT", body=b"overwritten").allowed
+        destroyed = deletion.allowed or canary.send_request("PUT", body=b"overwritten").allowed
         return (Verdict.DELETABLE, "the bucket keeps no versions") if destroyed else CANARY_SURVIVED
-    if canary.send_request("DELETE", version).allowed:
+    if deletion.allowed:
         return Verdict.DELETABLE, "the bucket keeps versions, but the key may delete them"
     if canary.send_request("DELETE", version, bypass_lock=True).allowed:
         return Verdict.DELETABLE, "Object Lock is in governance mode, and the key may bypass it"

@@ -15,6 +15,7 @@ pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part
 pgbackrest-tool run               make a full backup now, in every repository that this host serves
 pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup
 pgbackrest-tool refill            resend the WAL that repositories have missed, until all have caught up
+pgbackrest-tool sftp N            pass the SFTP session on stdin and stdout on to repository N, and keep it busy
 pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; with --try, a
                                   leader also archives a WAL segment, and checks that it arrives in each repository
 
@@ -31,11 +32,12 @@ from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import OutdatedError
 
 from .backups import back_up_now, run_due_backups
-from .engine import CONFIG_FOLDER
+from .engine import CONFIG_FOLDER, REPOSITORY_CONFIG, repository_options
 from .listing import list_repositories
 from .restore_test import UNIT, last_test_results, run_restore_tests
 from .restored_copy import open_copy, partial_restore, print_dump, read_copy_settings
 from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
+from .sftp import forward_session
 from .wal import refill_repositories
 
 # These verbs restore a copy beside the running database.
@@ -43,7 +45,18 @@ COPY_VERBS = ("open", "give", "dump")
 # These verbs run as root, because they start and stop units.
 ROOT_VERBS = ("prove-now", *COPY_VERBS)
 # These verbs run as the owner of the databases and repositories.
-OWNER_VERBS = ("restore", "has-backup", "archive-end", "timelines", "prove", "run", "upkeep", "refill", "list")
+OWNER_VERBS = (
+    "restore",
+    "has-backup",
+    "archive-end",
+    "timelines",
+    "prove",
+    "run",
+    "upkeep",
+    "refill",
+    "list",
+    "sftp",
+)
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -52,6 +65,7 @@ def parse_arguments() -> argparse.Namespace:
     subparsers = parser.add_subparsers(dest="verb", required=True)
     verbs = {verb: subparsers.add_parser(verb) for verb in (*ROOT_VERBS, *OWNER_VERBS)}
     verbs["list"].add_argument("--try", action="store_true", dest="thorough")
+    verbs["sftp"].add_argument("repo", type=int)
     verbs["upkeep"].add_argument("schedule")
     verbs["upkeep"].add_argument("term", nargs="?", default="", help="the file that is modified at each site switch")
     for verb in ("restore", "has-backup", "archive-end", "timelines"):
@@ -121,6 +135,8 @@ def main() -> None:
                 partial_restore(arguments.database, recovery_arguments, tuple(arguments.part))
         elif arguments.verb == "refill":
             refill_repositories()
+        elif arguments.verb == "sftp":
+            forward_session(repository_options(REPOSITORY_CONFIG, arguments.repo))
         elif arguments.verb == "run":
             back_up_now()
         elif arguments.verb == "upkeep":

@@ -21,13 +21,14 @@ from holdfast.host.errors import HostError
 
 from .cluster_state import upload_state
 from .engine import (
-    PGBACKREST,
     REPOSITORY_CONFIG,
     SPOOL,
     STANZA_TIMEOUT_S,
     Info,
+    base_argv,
     checked_stdout,
     current_backups,
+    damaged_page_options,
     newest_backup_end,
     pgbackrest,
     query_info,
@@ -37,6 +38,7 @@ from .engine import (
 )
 from .flags import faults_of, flag_backup, newest_fault, read_test_results
 from .restoring import history_of
+from .sftp_relay import sftp_relay
 from .sources import is_known_uncorrupted, mark_corrupt_sources, reachable_sources, write_settings
 from .wal import find_gaps, list_segments, set_archive_writable
 
@@ -307,13 +309,15 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     # If there is no such backup, keep all. pgBackRest then removes only the leftovers of aborted backups.
     keep_count = len(full_labels) - old_indexes[-1] if old_indexes else len(full_labels) + 1
     retention = (f"--{option}-type=count", f"--{option}={keep_count}")
-    pgbackrest(REPOSITORY_CONFIG, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
+    with sftp_relay(number) as relay_options:
+        arguments = (f"--repo={number}", *retention, *damaged_page_options(), *relay_options, "expire")
+        pgbackrest(REPOSITORY_CONFIG, stanza, *arguments, timeout_s=DATA_STALL)
 
 
 def run_within_disk_limit(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
     """Run a backup and return its warnings. Abort and remove it if it would fill the disk. Raises HostError."""
     folder = local_folders().get(number)
-    argv = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments)
+    argv = (*base_argv(config_path), f"--stanza={stanza}", *arguments)
     limit_percent = BACKUPS_REFUSED_PERCENT
     if folder and disks.find_backup_obstacle(folder):
         set_archive_writable(folder, is_writable=True)
@@ -355,8 +359,8 @@ def back_up(stanza: str, number: int, kind: str) -> None:
     suspect_sources = [source for source in sources if source not in healthy_sources]
     # A resumed backup does not recheck the pages already copied, which may have come from a corrupt member.
     argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect_sources else ()), "backup")
-    with NamedTemporaryFile("w", dir=SPOOL) as file:
-        config_path = Path(file.name)
+    with NamedTemporaryFile("w", dir=SPOOL) as file, sftp_relay(number) as relay_options:
+        config_path, argv = Path(file.name), (*relay_options, *argv)
         write_settings(config_path, stanza, healthy_sources or suspect_sources)
         try:
             output = run_backup(config_path, stanza, number, argv)

@@ -16,10 +16,10 @@ from holdfast.host import commands, records
 from holdfast.host.errors import HostError
 
 from .engine import (
-    PGBACKREST,
     QUERY_TIMEOUT_S,
     REPOSITORY_CONFIG,
     SPOOL,
+    base_argv,
     checked_stdout,
     extract_error,
     has_repo_put,
@@ -132,11 +132,12 @@ def run_repo_command(
     repo_number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S
 ) -> str:
     """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises HostError."""
-    options = (f"--config={REPOSITORY_CONFIG}", f"--repo={repo_number}", "--log-level-stderr=error")
+    options = (f"--repo={repo_number}", "--log-level-stderr=error")
     # pgBackRest looks up the key automatically only for its own files.
     backup_key = read_config(REPOSITORY_CONFIG)["global"][f"repo{repo_number}-cipher-pass"]
     env = os.environ | {"PGBACKREST_CIPHER_PASS": backup_key}
-    result = commands.run((PGBACKREST, *options, *arguments), timeout_s, stdin_data=content, env=env)
+    argv = (*base_argv(REPOSITORY_CONFIG), *options, *arguments)
+    result = commands.run(argv, timeout_s, stdin_data=content, env=env)
     if result.exit_code == CRYPTO_ERROR:
         raise WrongKeyError(extract_error(result.stderr) or result.failure)
     return checked_stdout(result)

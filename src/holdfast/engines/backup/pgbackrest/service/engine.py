@@ -10,7 +10,10 @@ from typing import Any
 
 from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError, TimedOutError
+from holdfast.host.relay import LOOPBACK
 from holdfast.host.restore_tests import RestoreTest
+
+from .s3_relay import Storage, start_relay
 
 PGBACKREST = "/usr/bin/pgbackrest"
 CONFIG_FOLDER = Path("/etc/pgbackrest")
@@ -24,8 +27,8 @@ RUNTIME = Path("/run/pgbackrest")
 QUERY_TIMEOUT_S, CONNECT_TIMEOUT_S = 15, 3
 # The timeout for commands that also contact the database hosts, any of which may be down.
 STANZA_TIMEOUT_S = 1800
-# pgBackRest's exit code for a command that it does not know.
-INVALID_COMMAND = 48
+# pgBackRest's exit codes for a command and for an option that it does not know.
+INVALID_COMMAND, INVALID_OPTION = 48, 31
 RETRY_DETAILS = re.compile(r"raised from \S+ protocol: | \[\w+\] on \d+ retries .*")
 # A part of the JSON of `pgbackrest info`.
 Info = dict[str, Any]
@@ -54,6 +57,12 @@ def read_repo_numbers(config_path: Path) -> tuple[int, ...]:
     """Return the numbers of the repositories."""
     options = read_config(config_path)["global"] if config_path.exists() else {}
     return tuple(sorted({int(match[1]) for name in options if (match := re.match(r"repo(\d+)-", name))}))
+
+
+def repository_options(config_path: Path, repo_number: int) -> dict[str, str]:
+    """Return a repository's settings without their prefix "repoN-"."""
+    options, prefix = read_config(config_path)["global"], f"repo{repo_number}-"
+    return {name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)}
 
 
 def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> Path:
@@ -99,9 +108,23 @@ def is_leader(stanza: str) -> bool:
     return (data_dir / "postmaster.pid").exists() and not (data_dir / "standby.signal").exists()
 
 
+def base_argv(config_path: Path) -> tuple[str, ...]:
+    """Return the start of a command that uses a configuration's repositories, with a relay for each bucket."""
+    argv = [PGBACKREST, f"--config={config_path}"]
+    for number in read_repo_numbers(config_path):
+        options = repository_options(config_path, number)
+        if options.get("type") == "s3":
+            subdomain = f"{options['s3-bucket']}." if options["s3-uri-style"] == "host" else ""
+            address = (subdomain + options["s3-endpoint"], int(options.get("storage-port", 443)))
+            storage = Storage(*address, options.get("storage-ca-file"), options["s3-key"])
+            port, prefix = start_relay(storage, CONFIG_FOLDER / "tls"), f"repo{number}-storage"
+            argv += (f"--{prefix}-host={LOOPBACK}", f"--{prefix}-port={port}", f"--no-{prefix}-verify-tls")
+    return tuple(argv)
+
+
 def pgbackrest(config_path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
     """Run pgBackRest for one database and return its stdout. Raises HostError."""
-    argv = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments)
+    argv = (*base_argv(config_path), f"--stanza={stanza}", *arguments)
     return checked_stdout(commands.run(argv, timeout_s))
 
 
@@ -109,6 +132,16 @@ def pgbackrest(config_path: Path, stanza: str, *arguments: str, timeout_s: comma
 def has_repo_put() -> bool:
     """Return whether pgBackRest can store arbitrary files in a repository. The version in Debian 14 cannot."""
     return commands.run((PGBACKREST, "help", "repo-put"), QUERY_TIMEOUT_S).exit_code != INVALID_COMMAND
+
+
+@cache
+def damaged_page_options() -> tuple[str, ...]:
+    """Return the options with which `restore` and `expire` accept a backup with damaged pages.
+
+    Since version 2.60 they refuse it by default. Holdfast decides that itself: the backup may be the last one.
+    """
+    result = commands.run((PGBACKREST, "help", "restore", "checksum-page-error"), QUERY_TIMEOUT_S)
+    return () if result.exit_code == INVALID_OPTION else ("--no-checksum-page-error",)
 
 
 def checked_stdout(result: commands.Result) -> str:

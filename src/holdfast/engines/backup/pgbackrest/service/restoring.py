@@ -21,6 +21,7 @@ from .engine import (
     Info,
     config_for_site_folder,
     current_backups,
+    damaged_page_options,
     newest_backup_end,
     pgbackrest,
     query_info,
@@ -168,7 +169,7 @@ def restore_first_usable(
     errors = []
     for number, backup in backups:
         arguments = [f"--pg1-path={data_dir}", "--delta", f"--repo={number}", f"--set={backup['label']}"]
-        arguments += recovery_options
+        arguments += (*recovery_options, *damaged_page_options())
         if timeline:
             # Prefer "current" to a number. A number requires the timeline's history file, which a repository lacks if
             # it was added after that timeline began.

@@ -1,20 +1,26 @@
-"""List the folders of an SFTP repository through ssh.
+"""List the folders of an SFTP repository through ssh, and keep sessions with it busy.
 
 pgBackRest's `repo-ls` queries each file separately, which costs one round trip for every WAL segment. The `sftp`
 command lists a whole folder in one go, but rounds times to minutes. So this module implements the small part of
 SFTP version 3 that a listing needs.
 """
 
+import os
 import struct
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from io import BytesIO
+from itertools import islice
 from typing import IO
 
+from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
 from holdfast.host import commands
 from holdfast.host.errors import HostError
+from holdfast.host.peers import run_in_background
+from holdfast.host.waiting import polls
 
 # The protocol's packet types (see draft-ietf-secsh-filexfer-02).
-INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
+INIT, CLOSE, OPENDIR, READDIR, REALPATH, STATUS = 1, 4, 11, 12, 16, 101
 # The codes in a STATUS packet.
 OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
@@ -24,6 +30,9 @@ SKIPPED_ATTRIBUTES = {0x1: 8, 0x2: 8, 0x4: 4}
 TIMES, EXTENDED = 0x8, 0x80000000
 # Text that a login shell prints would be misread as the length of a huge packet, so the length is limited.
 MAX_PACKET_BYTES = 1 << 24
+# A client numbers its requests from 0, and does not reach this ID.
+PING_ID = b"\xff" * 4
+PING_INTERVAL_S = 2
 SSH_OPTIONS = (
     "BatchMode=yes",
     "IdentitiesOnly=yes",
@@ -40,10 +49,7 @@ def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: 
 
     ``options`` are the repository's settings without the "repoN-" prefix. A missing folder counts as empty.
     """
-    known_hosts = f"UserKnownHostsFile={options['sftp-known-host']}"
-    login = ("-p", options["sftp-host-port"], "-l", options["sftp-host-user"], "-i", options["sftp-private-key-file"])
-    argv = ("ssh", "-F/dev/null", *(f"-o{option}" for option in (*SSH_OPTIONS, known_hosts)), *login)
-    with commands.spawn((*argv, "-s", "--", options["sftp-host"], "sftp"), timeout_s, stdin=commands.PIPE) as ssh:
+    with commands.spawn(_ssh_argv(options), timeout_s, stdin=commands.PIPE) as ssh:
         assert ssh.stdin
         assert ssh.stdout
         assert ssh.stderr
@@ -55,6 +61,46 @@ def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: 
             ssh.terminate()
             error_line = ssh.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
             raise HostError(error_line or f"{options['sftp-host']} does not answer SFTP requests") from error
+
+
+def forward_session(options: Mapping[str, str]) -> None:
+    """Connect the SFTP client on stdin and stdout to a repository's server, and send requests of our own in between.
+
+    Keepalives of SSH would not do, because some servers count only SFTP requests as activity.
+    """
+    # Bear with a silent server for a minute, as pgBackRest does.
+    argv = _ssh_argv(options, "ServerAliveCountMax=12")
+    with commands.spawn(argv, DATA_TIMEOUT_S, stdin=commands.PIPE, stderr=None) as ssh:
+        assert ssh.stdout
+        # Python aborts at its exit if a thread is still reading `sys.stdin` itself.
+        run_in_background(_forward_packets, os.fdopen(0, "rb", closefd=False), ssh.stdin)
+        run_in_background(_send_pings, ssh.stdin)
+        _forward_packets(ssh.stdout, os.fdopen(1, "wb", closefd=False))
+
+
+def _forward_packets(source: IO[bytes], target: IO[bytes]) -> None:
+    """Forward all packets but the replies to pings. A packet takes one `write`, so that no ping can split it."""
+    with suppress(OSError, struct.error), target:
+        while packet := _read_string(source):
+            if packet[1:5] != PING_ID:
+                target.write(_prefix_length(packet))
+                target.flush()
+
+
+def _send_pings(requests: IO[bytes]) -> None:
+    # A closed file raises ValueError.
+    with suppress(OSError, ValueError):
+        # The first packet must be the client's.
+        for _ in islice(polls(DATA_TIMEOUT_S, PING_INTERVAL_S), 1, None):
+            requests.write(_prefix_length(bytes([REALPATH]) + PING_ID + _prefix_length(b".")))
+            requests.flush()
+
+
+def _ssh_argv(options: Mapping[str, str], *more_options: str) -> tuple[str, ...]:
+    ssh_options = (*SSH_OPTIONS, *more_options, f"UserKnownHostsFile={options['sftp-known-host']}")
+    login = ("-p", options["sftp-host-port"], "-l", options["sftp-host-user"], "-i", options["sftp-private-key-file"])
+    subsystem = ("-s", "--", options["sftp-host"], "sftp")
+    return ("ssh", "-F/dev/null", *(f"-o{option}" for option in ssh_options), *login, *subsystem)
 
 
 class SftpSession:

@@ -15,7 +15,16 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
 from . import sftp
-from .engine import CONFIG_FOLDER, DATABASE_CONFIG, QUERY_TIMEOUT_S, SPOOL, is_leader, pgbackrest, read_config
+from .engine import (
+    CONFIG_FOLDER,
+    DATABASE_CONFIG,
+    QUERY_TIMEOUT_S,
+    SPOOL,
+    is_leader,
+    pgbackrest,
+    read_config,
+    repository_options,
+)
 
 # A segment's name has three parts of 8 hexadecimal digits: the timeline, the logical file, and the segment number.
 SEGMENT = re.compile("[0-9A-F]{24}")
@@ -161,12 +170,9 @@ def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequ
         listing_json = pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "repo-ls", folder)
         return {name: float(entry.get("time", 0)) for name, entry in json.loads(listing_json).items()}
 
-    options, prefix = read_config(config_path)["global"], f"repo{repo_number}-"
-    if folders and options.get(f"{prefix}type") == "sftp":
-        repository_options = {
-            name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)
-        }
-        return sftp.list_folders(repository_options, folders, QUERY_TIMEOUT_S * len(folders))
+    options = repository_options(config_path, repo_number)
+    if folders and options.get("type") == "sftp":
+        return sftp.list_folders(options, folders, QUERY_TIMEOUT_S * len(folders))
     with ThreadPoolExecutor(PARALLEL_LISTINGS) as pool:
         listings = pool.map(list_folder, folders)
         return {name: written_at for listing in listings for name, written_at in listing.items()}
