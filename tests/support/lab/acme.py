@@ -67,14 +67,16 @@ class Authority:
 
 
 @contextmanager
-def authority(address: str, folder: Path, port: int = 14000, lifetime_s: int = 45 * 86400) -> Iterator[Authority]:
+def authority(
+    address: str, folder: Path, port: int = 14000, lifetime_s: int = 45 * 86400, **options: object
+) -> Iterator[Authority]:
     """Run pebble while the block runs. It asks the name server at its own address."""
     certificate, key = self_signed(address, folder)
     made = Authority(f"https://{address}:{port}/dir", certificate, folder / "root.pem", folder / "pebble.log")
     api, management = f"{address}:{port}", f"{address}:{port + 1000}"
     files = {"certificate": str(certificate), "privateKey": str(key)}
     ways = {"httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": lifetime_s}
-    settings = {"listenAddress": api, "managementListenAddress": management, **files, **ways}
+    settings = {"listenAddress": api, "managementListenAddress": management, **files, **ways, **options}
     (folder / "pebble.json").write_text(json.dumps({"pebble": settings}))
     argv = ("pebble", "-config", str(folder / "pebble.json"), "-dnsserver", f"{address}:53")
     # By default it dawdles, and refuses some good requests.

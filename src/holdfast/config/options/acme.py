@@ -1,10 +1,19 @@
-"""Options for the ACME DNS-01 challenge, in which the edge proves control of its domains with a DNS record."""
+"""Options for ACME: an account at the authority, and the DNS-01 challenge, which proves a domain by a DNS record."""
 
-from typing import Self
+from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from holdfast.config.fields import Address, FieldError, PackageName, Section, ShellCommand
+from holdfast.config.fields import Address, FieldError, PackageName, Section, ShellCommand, matching
+
+
+class AcmeAccount(Section):
+    """Your account at an authority that requires External Account Binding (EAB)."""
+
+    id: Annotated[str, matching("[A-Za-z0-9_.=+/-]+", "the key ID that the authority gave you")] = Field(
+        description="The key ID."
+    )
+    key: str = Field(min_length=1, description="File beside the cluster file, with the HMAC key.")
 
 
 class AcmeDns(Section):

@@ -3,7 +3,7 @@
 from pydantic import Field
 
 from holdfast.config.fields import Address, BodySize, Interface, Section
-from holdfast.config.options.acme import AcmeDns
+from holdfast.config.options.acme import AcmeAccount, AcmeDns
 from holdfast.config.options.announce import Announce
 
 
@@ -29,6 +29,9 @@ class SharedEdgeOptions(Section):
     )
     acme_server: str = Field(
         default="", pattern=r"^(https://\S+)?$", description="ACME directory URL of a CA other than Let's Encrypt."
+    )
+    acme_account: AcmeAccount | None = Field(
+        default=None, description="`{id, key}`, if that CA requires External Account Binding. `key` names a file."
     )
     acme_dns: AcmeDns | None = Field(
         default=None,

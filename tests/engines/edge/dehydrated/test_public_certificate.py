@@ -1,6 +1,6 @@
 """One public certificate for all edge hosts: who orders it, and how it gets to the others.
 
-The hosts are folders, and talk by real TLS. tests/lab/test_acme.py has a real authority.
+The hosts are folders, and talk by real TLS. test_real_authority.py has a real authority.
 """
 
 import io
@@ -12,18 +12,15 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.config.parse import parse
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.parts import Certificate, File, fill_values
+from holdfast.core.contract.parts import File, fill_values
 from holdfast.core.design.design import make_design
 from holdfast.engines.edge.dehydrated.build import SETTINGS
 from holdfast.engines.edge.dehydrated.service import authority, dns01, exchange, renewal, store
@@ -43,20 +40,10 @@ from holdfast.host.waiting import holds_within
 from holdfast.state import authority as pki
 from holdfast.state.vault import Vault
 from tests.support.cluster_files import build_design
+from tests.support.public_certificates import bundle, identity
 
 SHOP, WWW, DAY_S = "shop.example.org", "www.example.org", 86400
 ADDRESSES = {"a": "127.0.45.1", "b": "127.0.45.2", "c": "127.0.45.3"}
-
-
-def bundle(*names: str, age_days: float = 0) -> Bundle:
-    """Return a certificate that lives for 45 days."""
-    key, begin = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC) - timedelta(days=age_days)
-    subject = x509.Name.from_rfc4514_string("CN=test")
-    made = x509.CertificateBuilder(subject, subject, key.public_key(), 1, begin, begin + timedelta(days=45))
-    made = made.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names)), critical=False)
-    pem = serialization.Encoding.PEM
-    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return Bundle("", made.sign(key, hashes.SHA256()).public_bytes(pem).decode(), private.decode())
 
 
 def issued(*names: str, age_days: float = 0, lifetime_days: float = 45) -> IssuedCertificate:
@@ -66,14 +53,6 @@ def issued(*names: str, age_days: float = 0, lifetime_days: float = 45) -> Issue
     )
 
 
-def identity(folder: Path, signer: pki.CertifiedKey, address: str) -> Path:
-    made = pki.issue_certificate(signer, Certificate("acme", "host", ("host",), (address,)), pki.now())
-    folder.mkdir(parents=True)
-    for name, text in (("ca.crt", signer.certificate), ("host.crt", made.certificate), ("host.key", made.key)):
-        (folder / name).write_text(text)
-    return folder
-
-
 @dataclass
 class Edges:
     """Three hosts, and the orders that the authority has got."""
@@ -81,6 +60,7 @@ class Edges:
     hosts: dict[str, AcmeSettings] = field(default_factory=dict)
     dead: set[str] = field(default_factory=set)
     orders: list[str] = field(default_factory=list)
+    addresses: set[str] = field(default_factory=set)
 
     def serve(self, host: str, listener: socket.socket) -> None:
         with suppress(OSError):
@@ -126,6 +106,7 @@ def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
     # Every poll would start openssl twice for each certificate.
     monkeypatch.setattr(store, "parse_bundle", cache(parse_bundle))
     monkeypatch.setattr(renewal, "exists_in_dns", lambda _: True)
+    monkeypatch.setattr(renewal, "find_addresses", lambda _: made.addresses)
     for name in ("UNREACHABLE_WAIT_S", "SURVEY_INTERVAL_S", "RETRY_S"):
         monkeypatch.setattr(renewal, name, 0.1)
     for host, address in ADDRESSES.items():
@@ -134,6 +115,7 @@ def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
         tls, others = identity(home / "tls", signer, address), {k: v for k, v in ADDRESSES.items() if k != host}
         edge = EdgeSettings("edge", home / "edge.crt", home / "edge.key", tls / "host.crt", tls / "host.key")
         made.hosts[host] = AcmeSettings(host, others, port, tls, (SHOP,), "", home / "config", home, edge, None)
+        (home / "config").touch()
         peers.run_in_background(made.serve, host, listeners[-1])
     yield made
     for each in listeners:
@@ -240,6 +222,39 @@ def test_hosts_with_a_certificate_each_from_the_former_version_keep_the_newest(e
     assert holds_within(lambda: former["b"].chain in edges.hosts["a"].edge.certificate.read_text(), 20)
     assert edges.agree("abc")
     assert edges.orders == []
+
+
+@pytest.mark.slow
+def test_failed_orders_back_off_to_one_a_day_until_something_changes(
+    edges: Edges, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own, clock = replace(edges.hosts["a"], peers={}, names=("elsewhere.example.org",)), Mock(return_value=time.time())
+    monkeypatch.setattr(time, "time", clock)
+
+    def is_tried(is_scheduled: bool = True) -> bool:
+        edges.orders.clear()
+        try:
+            reason = renewal.renew(own, is_scheduled)
+        except HostError as error:
+            reason = str(error)
+        assert "it leads elsewhere" in reason
+        clock.return_value += 3600
+        return bool(edges.orders)
+
+    assert [hour for hour in range(100) if is_tried()] == [0, 1, 2, 3, 5, 9, 17, 33, 57, 81]
+    assert is_tried(is_scheduled=False)
+    for change in (lambda: edges.addresses.add("10.5.0.9"), own.config_file.touch):
+        assert not is_tried()
+        change()
+        assert all(is_tried() for _ in range(4))
+
+
+@pytest.mark.parametrize(
+    "detail", [f'Cannot issue for \\"{WWW}\\": forbidden', f"prevented from requesting certificates for {WWW}."]
+)
+def test_a_name_that_is_refused_outright_is_the_one_to_blame(detail: str) -> None:
+    result = commands.Result("dehydrated", 1, f"Processing {SHOP} {WWW}\n", f'{{\n  "detail": "{detail}",\n}}')
+    assert authority.find_blamed_names(result, (SHOP, WWW, "example.org")) == (WWW,)
 
 
 def test_the_same_certificate_is_not_ordered_again_soon(edges: Edges) -> None:

@@ -1,5 +1,8 @@
 """Which names a public certificate is for, whatever DNS says at this moment."""
 
+import socket
+from unittest.mock import Mock
+
 import pytest
 
 from holdfast.engines.edge.dehydrated.service.names import NameSelection, classify_names, exists_in_dns
@@ -27,14 +30,24 @@ def test_a_name_that_does_not_exist_any_more_is_given_up_only_before_it_costs_al
 
 
 def test_only_a_new_name_or_the_calendar_leads_to_an_order() -> None:
-    assert NameSelection((SHOP,), (), (NEW,)).plan_orders(is_due=False) == ()
-    assert NameSelection((SHOP,), (WWW,), ()).plan_orders(is_due=False) == ((SHOP, WWW),)
-    assert NameSelection((SHOP,), (WWW,), ()).plan_orders(is_due=True) == ((SHOP, WWW), (SHOP,))
+    assert NameSelection((SHOP,), (), (NEW,)).plan_order(is_due=False) == ()
+    assert NameSelection((SHOP,), (), (NEW,)).plan_order(is_due=True) == (SHOP,)
+    assert NameSelection((SHOP,), (WWW,), ()).plan_order(is_due=False) == (SHOP, WWW)
 
 
 def test_a_name_is_not_ordered_beside_its_wildcard() -> None:
     others = ("example.org", "*.example.org", "a.b.example.org")
-    assert NameSelection((SHOP,), others, ()).plan_orders(is_due=True) == (others, (SHOP,))
+    selection = NameSelection((SHOP,), others, ())
+    assert selection.plan_order(is_due=True) == others
+    assert selection.without(others).plan_order(is_due=True) == (SHOP,)
+
+
+@pytest.mark.parametrize(
+    ("code", "exists"), [(socket.EAI_NONAME, False), (socket.EAI_NODATA, False), (socket.EAI_AGAIN, None)]
+)
+def test_no_data_means_no_such_name(monkeypatch: pytest.MonkeyPatch, code: int, exists: bool | None) -> None:
+    monkeypatch.setattr(socket, "getaddrinfo", Mock(side_effect=socket.gaierror(code, "")))
+    assert exists_in_dns(SHOP) is exists
 
 
 def test_a_name_is_looked_up_as_every_program_here_does() -> None:

@@ -4,7 +4,7 @@ import json
 import shlex
 from collections.abc import Iterator
 
-from holdfast.config.options.acme import AcmeDns
+from holdfast.config.options.acme import AcmeAccount, AcmeDns
 from holdfast.config.spec import EdgeOptions, Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Need, Offer, Peer
 from holdfast.core.contract.kinds import EdgeTerms, PublicCertificateTerms
@@ -33,11 +33,14 @@ CHALLENGES_DIR, FAILURE_FILE = f"{STATE_DIR}/challenges", f"{STATE_DIR}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
 ACME_FOLDER = "/etc/holdfast/acme"
 SETTINGS, DNS_KEY = f"{ACME_FOLDER}/settings.json", f"{ACME_FOLDER}/dns.key"
+ACCOUNT_KEY = f"{ACME_FOLDER}/account.key"
 NAME = "edge-acme"
 PROGRAM, HOOK = f"{LIBRARY}/{NAME}", f"{LIBRARY}/{NAME}-hook"
 SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
+# The timer starts this one, which backs off after failures. `SERVICE` is for operators, and tries at once.
+SCHEDULED_SERVICE = f"{NAME}-scheduled.service"
 TLS_IDENTITY, PORT = "acme", 7904
-DNS_KEY_SECRET = "edge/acme-dns"  # noqa: S105
+DNS_KEY_SECRET, ACCOUNT_KEY_SECRET = "edge/acme-dns", "edge/acme-account"
 
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -68,7 +71,8 @@ def build(context: Context) -> tuple[Part, ...]:
         *_identity_parts(context.host),
         launcher_file(PROGRAM, "dehydrated", SETTINGS),
         *(_dns_parts(options.acme_dns) if options.acme_dns else ()),
-        File(CONFIG, _render_config(options)),
+        *(_account_parts(options.acme_account) if options.acme_account else ()),
+        _renewal_trigger_file(CONFIG, _render_config(options)),
         _renewal_trigger_file(SETTINGS, text),
         Step("a certificate to begin with", (PROGRAM, "begin"), exists_check, timeout_s=180.0),
         *_unit_parts(context.host),
@@ -106,7 +110,8 @@ def _render_config(options: EdgeOptions) -> str:
     mail = escape_marks(shlex.quote(options.acme))
     server = escape_marks(shlex.quote(options.acme_server or "letsencrypt"))
     paths = {"state": STATE_DIR, "challenges": CHALLENGES_DIR, "hook": HOOK if options.acme_dns else ""}
-    return render(__package__, "config.sh.j2", mail=mail, server=server, **paths)
+    paths |= {"program": PROGRAM, "account_key": ACCOUNT_KEY}
+    return render(__package__, "config.sh.j2", mail=mail, server=server, account=options.acme_account, **paths)
 
 
 def _identity_parts(host: Host) -> Iterator[Part]:
@@ -123,15 +128,22 @@ def _dns_parts(dns: AcmeDns) -> Iterator[Part]:
     yield launcher_file(HOOK, "dehydrated", SETTINGS, "hook")
 
 
+def _account_parts(account: AcmeAccount) -> Iterator[Part]:
+    yield Secret(ACCOUNT_KEY_SECRET, file=account.key)
+    yield _renewal_trigger_file(ACCOUNT_KEY, value_mark(ACCOUNT_KEY_SECRET), sensitive=True)
+
+
 def _renewal_trigger_file(path: str, content: str, sensitive: bool = False) -> File:
     """Return a file that triggers a renewal run when it changes."""
     return File(path, content, mode=0o600, unit=TIMER, effect=Effect.RESTART, sensitive=sensitive)
 
 
 def _unit_parts(host: Host) -> Iterator[Part]:
-    for unit, template in ((SERVICE, "acme.service.j2"), (f"{NAME}-peers@.service", "peers@.service.j2")):
-        text = render(__package__, template, program=PROGRAM, writable=(STATE_DIR, CERTIFICATE_FOLDER))
+    for unit, options in ((SERVICE, ""), (SCHEDULED_SERVICE, " --scheduled")):
+        text = render(__package__, "acme.service.j2", program=PROGRAM, options=options)
         yield File(f"/etc/systemd/system/{unit}", text)
+    text = render(__package__, "peers@.service.j2", program=PROGRAM, writable=(STATE_DIR, CERTIFICATE_FOLDER))
+    yield File(f"/etc/systemd/system/{NAME}-peers@.service", text)
     socket = render(__package__, "peers.socket.j2", address=host.address, port=PORT)
     yield from running_unit(f"{NAME}-peers.socket", socket)
-    yield from running_unit(TIMER, render(__package__, "acme.timer.j2"))
+    yield from running_unit(TIMER, render(__package__, "acme.timer.j2", service=SCHEDULED_SERVICE))

@@ -3,7 +3,7 @@
 from holdfast.core.contract.probes import Answer, Reading, State
 from holdfast.core.contract.warnings import Code
 
-_RETRY_REMEDY = "the request is retried every hour; to retry now, run `systemctl start edge-acme` on that host"
+_RETRY_REMEDY = "the request is retried at least daily; to retry now, run `systemctl start edge-acme` on that host"
 
 
 def read_certificate_status(answer: Answer) -> Reading:

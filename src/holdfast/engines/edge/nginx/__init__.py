@@ -21,7 +21,16 @@ component = Component(
     drain=drain,
     drain_host=drain_host,
     rules=Rules(
-        dropped_in_lab=("acme", "acme_server", "acme_dns", "announce", "certificate", "key", "interface"),
+        dropped_in_lab=(
+            "acme",
+            "acme_server",
+            "acme_account",
+            "acme_dns",
+            "announce",
+            "certificate",
+            "key",
+            "interface",
+        ),
         check=check,
         weaknesses=weaknesses,
         outage=outage,

@@ -15,7 +15,7 @@ def user_files(layer: Layer) -> Mapping[str, str]:
     """Return the paths of the user's files, by the option that names them."""
     options = NginxOptions.of(layer)
     tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
-    sections = {"announce": options.announce, "acme_dns": options.acme_dns}
+    sections = {"announce": options.announce, "acme_dns": options.acme_dns, "acme_account": options.acme_account}
     keys = {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
     return tls_files | keys | {f"passwords.{place}": path for place, path in options.passwords.items()}
 
@@ -31,6 +31,7 @@ def check_user_files(
     announce, acme_dns = options.announce, options.acme_dns
     # Updating a DNS server takes a TSIG key, and a provider's API takes a token. A custom command may use any format.
     key_formats = {"acme_dns.key": key_files.TSIG if acme_dns and acme_dns.server else key_files.ANY}
+    key_formats["acme_account.key"] = key_files.TOKEN
     if announce and announce.dns:
         key_formats["announce.key"] = key_files.TSIG
     elif announce:

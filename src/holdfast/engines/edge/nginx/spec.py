@@ -125,6 +125,10 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         hint = "give both, or neither (the cluster's own CA then signs a certificate)"
         yield Problem((*path, given_option), f"`{given_option}` is given without `{missing_option}`", hint)
 
+    if options.acme_account and not options.acme_server:
+        hint = "add `acme_server: URL`; Let's Encrypt needs no account"
+        yield Problem((*path, "acme_account"), "`acme_account` is given without `acme_server`", hint, on_key=True)
+
     wildcard = next(filter(is_wildcard, spec.domains), "")
     if options.acme_dns and not options.acme:
         yield Problem((*path, "acme_dns"), "`acme_dns` is given without `acme`", "add `acme: EMAIL`", on_key=True)

@@ -1,5 +1,7 @@
 """Order certificates by running dehydrated. The caller, not dehydrated, decides whether an order is due."""
 
+import base64
+import hmac
 import re
 import time
 from pathlib import Path
@@ -9,11 +11,20 @@ from holdfast.host import commands, files
 from holdfast.host.errors import HostError
 
 from .certificates import DUE_FRACTION, Bundle, parse_bundle
+from .renewal_info import with_renewal_info
 from .settings import AcmeSettings
 
 # How long an order may take. With DNS-01 this includes the wait for all name servers.
 ORDER_TIMEOUT_S = 900.0
 TIMEOUT_S = 120.0
+
+
+class OrderError(HostError):
+    """dehydrated has failed. ``blamed_names`` are the domains that caused it, as far as its output tells."""
+
+    def __init__(self, reason: str, blamed_names: tuple[str, ...] = ()) -> None:
+        super().__init__(reason)
+        self.blamed_names = blamed_names
 
 
 def read_last_ordered(settings: AcmeSettings) -> Bundle | None:
@@ -43,7 +54,8 @@ def _refuse_repeated_order(settings: AcmeSettings, names: tuple[str, ...]) -> No
     the authority's weekly rate limit within hours.
     """
     bundle = read_last_ordered(settings)
-    if bundle and (issued := parse_bundle(bundle)) and issued.names == set(names):
+    issued = parse_bundle(bundle) if bundle else None
+    if issued and issued.names == set(names) and not with_renewal_info(settings, issued).is_recalled:
         age_s = time.time() - (_certificate_folder(settings) / "fullchain.pem").stat().st_mtime
         if 0 <= age_s < (issued.not_after_s - issued.not_before_s) * DUE_FRACTION:
             raise HostError(f"the same certificate was ordered {age_s / 3600:.0f} hours ago: is the clock right?")
@@ -65,13 +77,35 @@ def _run_dehydrated(settings: AcmeSettings, timeout_s: float, *args: str) -> Non
     argv = ("dehydrated", "--config", str(settings.config_file), "--no-lock", *args)
     result = commands.run(argv, timeout_s, process_group=0)
     if not result.ok:
-        raise HostError(extract_failure_reason(result))
+        raise OrderError(extract_failure_reason(result), find_blamed_names(result, settings.names))
+
+
+def find_blamed_names(result: commands.Result, names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return those of ``names`` that made an order fail. A domain and its wildcard share their challenge."""
+    if "Challenge is invalid" in result.stderr:
+        # dehydrated stops at the first failed challenge. Its details may name other domains, after a redirect.
+        mentioned = re.findall(r"Responding to challenge for (\S+)", result.stdout)[-1:]
+    else:
+        # The authority names a domain that it refuses outright, and the hook one whose record it cannot set.
+        mentioned = re.findall(r"[\w-]+(?:\.[\w-]+)+", extract_failure_reason(result))
+    return tuple(name for name in names if name.removeprefix("*.") in mentioned)
 
 
 def extract_failure_reason(result: commands.Result) -> str:
     """Return why an order failed, preferring the error details from the authority."""
+    if "EAB_KID" in result.stdout:
+        return "this authority needs an account: set `acme_account` in the edge layer"
     details = re.findall(r'"detail"(?:\]|:)\s*"(.*)",?$', result.stdout + result.stderr, re.MULTILINE)
     return "; ".join(dict.fromkeys(details)).replace("\\", "") or result.failure
+
+
+def sign_account_binding(key_file: Path, message: bytes) -> bytes:
+    """Return the signature that binds a new ACME account to the user's account at the authority. Raises HostError."""
+    try:
+        key = base64.urlsafe_b64decode(key_file.read_text().strip() + "==")
+    except ValueError:
+        raise HostError("the `key` of `acme_account` is not in base64") from None
+    return hmac.digest(key, message, "sha256")
 
 
 def _certificate_folder(settings: AcmeSettings) -> Path:

@@ -1,5 +1,6 @@
 """Parse and rank certificates. The thresholds for renewal are fractions of a certificate's lifetime."""
 
+import base64
 import re
 import ssl
 from collections.abc import Collection, Iterable
@@ -31,15 +32,22 @@ class Bundle:
 
 @dataclass(frozen=True, slots=True)
 class IssuedCertificate:
-    """An intact bundle with its certificate's names and validity period, in seconds since 1970."""
+    """An intact bundle with its certificate's names and validity period, in seconds since 1970.
+
+    ``certificate_id`` names it to its authority, and ``is_recalled`` says that the authority wants it replaced early.
+    """
 
     bundle: Bundle
     names: frozenset[str]
     not_before_s: float
     not_after_s: float
+    certificate_id: str = ""
+    is_recalled: bool = False
 
     def remaining_fraction(self, now: float) -> float:
-        """Return the remaining fraction of the lifetime, which is negative after expiry."""
+        """Return the remaining fraction of the lifetime, which is negative after expiry, and 0 after a recall."""
+        if self.is_recalled:
+            return 0.0
         return (self.not_after_s - now) / max(self.not_after_s - self.not_before_s, 1)
 
     def covered_domains(self, domains: Iterable[str]) -> tuple[str, ...]:
@@ -49,13 +57,27 @@ class IssuedCertificate:
 
 def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
     """Parse a bundle. Returns None if it is damaged or its key does not match. Raises TimedOutError."""
-    stdout = _run_openssl(bundle.chain, "x509", "-noout", "-dates", "-ext", "subjectAltName", "-pubkey")
+    fields = ("-dates", "-serial", "-ext", "subjectAltName,authorityKeyIdentifier", "-pubkey")
+    stdout = _run_openssl(bundle.chain, "x509", "-noout", *fields)
     public_key = _run_openssl(bundle.key, "pkey", "-pubout", "-passin", "pass:")
     dates = re.findall(r"^not(?:Before|After)=(.*)$", stdout, re.MULTILINE)
     if not dates or not public_key or public_key not in stdout:
         return None
     begin, end = map(ssl.cert_time_to_seconds, dates)
-    return IssuedCertificate(bundle, frozenset(re.findall(r"dns:([^\s,]+)", stdout.lower())), begin, end)
+    names = frozenset(re.findall(r"dns:([^\s,]+)", stdout.lower()))
+    return IssuedCertificate(bundle, names, begin, end, _make_certificate_id(stdout))
+
+
+def _make_certificate_id(openssl_output: str) -> str:
+    """Return the ID of RFC 9773, section 4.1, or "" if the certificate does not name its issuer's key."""
+    issuer_key = re.search(r"Authority Key Identifier:\s+(?:keyid:)?((?:[\dA-F]{2}:)+[\dA-F]{2})", openssl_output)
+    serial = re.search(r"^serial=([\dA-F]+)$", openssl_output, re.MULTILINE)
+    if not issuer_key or not serial:
+        return ""
+    number = int(serial[1], 16)
+    # As in DER, the serial number has room for a sign bit.
+    parts = (bytes.fromhex(issuer_key[1].replace(":", "")), number.to_bytes(number.bit_length() // 8 + 1))
+    return ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in parts)
 
 
 def _run_openssl(pem: str, *args: str) -> str:

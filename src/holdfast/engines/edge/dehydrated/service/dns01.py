@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Literal
 
@@ -41,15 +42,30 @@ def parse_challenge_records(args: Sequence[str]) -> tuple[TxtRecord, ...]:
 def handle_hook_event(dns: DnsSettings, event: str, args: Sequence[str]) -> None:
     """Handle one of dehydrated's hook events; most are ignored. Raises HostError."""
     if event == "deploy_challenge":
-        records = [follow_cnames(dns, record) for record in parse_challenge_records(args)]
-        for record in records:
-            _change_record(dns, "add", record)
+        records = _add_records(dns, args)
         name_servers = {record: _find_name_servers(dns, record.name) for record in records}
         # Continue after a timeout too: the authority may reach name servers that this host cannot.
         holds_within(lambda: all(_is_served(*item) for item in name_servers.items()), PROPAGATION_TIMEOUT_S, POLL_S)
     elif event == "clean_challenge":
         for record in parse_challenge_records(args):
             _change_record(dns, "remove", follow_cnames(dns, record))
+
+
+def _add_records(dns: DnsSettings, args: Sequence[str]) -> list[TxtRecord]:
+    """Add all records of a challenge, or none. Raises HostError with the domain whose record could not be added."""
+    added_records: list[TxtRecord] = []
+    for domain, requested_record in zip(args[::3], parse_challenge_records(args), strict=True):
+        try:
+            record = follow_cnames(dns, requested_record)
+            _change_record(dns, "add", record)
+        except HostError as error:
+            # dehydrated does not clean up after a failed hook, and a provider may refuse the same record twice.
+            for added_record in added_records:
+                with suppress(HostError):
+                    _change_record(dns, "remove", added_record)
+            raise HostError(f"for {domain}, {error}") from error
+        added_records.append(record)
+    return added_records
 
 
 def follow_cnames(dns: DnsSettings, record: TxtRecord) -> TxtRecord:

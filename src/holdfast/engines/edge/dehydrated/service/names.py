@@ -20,15 +20,15 @@ class NameSelection:
     new_names: Names
     unresolved_names: Names
 
-    def plan_orders(self, is_due: bool) -> tuple[Names, ...]:
-        """Return the lists of names to order, to be tried in turn until one succeeds.
+    def plan_order(self, is_due: bool) -> Names:
+        """Return the names to order, or none if no name is new and no renewal is due."""
+        return _drop_redundant_names(self.retained_names + self.new_names) if is_due or self.new_names else ()
 
-        If there are new names, the first list has both the retained and the new ones. If renewal is due, a list of
-        only the retained names follows. So a new name that points to another server cannot block a renewal.
-        """
-        full_order = (self.retained_names + self.new_names,) if self.new_names else ()
-        renewal_order = (self.retained_names,) if is_due and self.retained_names else ()
-        return tuple(map(_drop_redundant_names, full_order + renewal_order))
+    def without(self, names: Collection[str]) -> "NameSelection":
+        """Return the selection without the names that the authority has refused."""
+        retained_names = tuple(name for name in self.retained_names if name not in names)
+        new_names = tuple(name for name in self.new_names if name not in names)
+        return NameSelection(retained_names, new_names, self.unresolved_names)
 
 
 def _drop_redundant_names(names: Names) -> Names:
@@ -57,8 +57,15 @@ def classify_names(
 
 
 def exists_in_dns(name: str) -> bool | None:
-    """Return whether a name exists in DNS, or None if the resolver does not answer."""
+    """Return whether a name has an address, or None if the resolver does not answer."""
+    addresses = find_addresses(name)
+    return None if addresses is None else bool(addresses)
+
+
+def find_addresses(name: str) -> set[str] | None:
+    """Return a name's addresses, or None if the resolver does not answer."""
     try:
-        return bool(socket.getaddrinfo(name, 443))
+        return {str(info[4][0]) for info in socket.getaddrinfo(name, 443)}
     except socket.gaierror as error:
-        return False if error.errno == socket.EAI_NONAME else None
+        # Signed zones at Cloudflare, Route 53 and others answer "no data" for a name that does not exist.
+        return set() if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA) else None

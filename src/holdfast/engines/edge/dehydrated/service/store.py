@@ -8,6 +8,7 @@ from holdfast.host import commands, files, locks, records
 
 from . import authority
 from .certificates import Bundle, IssuedCertificate, choose_best_certificate, parse_bundle
+from .renewal_info import with_renewal_info
 from .settings import AcmeSettings, EdgeSettings
 
 LOCK_FILE, TIMEOUT_S = "store.lock", 120.0
@@ -21,7 +22,8 @@ def find_best_certificate(
     The last ordered certificate counts even if the power failed before it was installed.
     """
     bundles = {_read_installed(settings), authority.read_last_ordered(settings), *peer_bundles}
-    certificates = (certificate for bundle in bundles if bundle and (certificate := parse_bundle(bundle)))
+    parsed = (parse_bundle(bundle) for bundle in bundles if bundle)
+    certificates = (with_renewal_info(settings, certificate) for certificate in parsed if certificate)
     return choose_best_certificate(certificates, settings.authority, settings.names, time.time(), settings.generation)
 
 
