@@ -1,4 +1,6 @@
 # Save as .gitlab-ci.yml. Both runners are your own, use the shell executor, and have Holdfast installed.
+# Whoever can push a branch can change this file. Only the settings keep a branch from production: mark the secret
+# variables and the production runner as protected.
 stages: [lab, plan, apply]
 
 workflow:
@@ -31,14 +33,10 @@ plan:
   environment: {name: production, action: prepare}
   dependencies: []
   rules:
-    - if: $CI_MERGE_REQUEST_IID
-    # Makes a new plan, when the saved one no longer fits.
-    - when: manual
-      allow_failure: true
+    - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   script:
     - ./pipeline plan
   artifacts:
-    expose_as: plan
     paths: [pipeline-reports/plan.md]
 
 apply:
@@ -49,5 +47,7 @@ apply:
   dependencies: []
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+      # Read the plan first. Only those who may merge can start this job.
+      when: manual
   script:
     - ./pipeline apply

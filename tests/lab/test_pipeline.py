@@ -25,6 +25,7 @@ def clone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", str(from_wheel(top / "installed").parent), prepend=os.pathsep)
         patch.setenv("HOLDFAST_LAB_NETWORK", LAB)
+        patch.setenv("XDG_STATE_HOME", str(top / "state"))
         run(top, *GIT, "init", "-b", "main", office)
         run(office, "holdfast", "init", *SERVERS, "--vip", VIP)
         shutil.copy(ROOT / "examples/pipeline/pipeline", office)
