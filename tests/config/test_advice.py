@@ -32,7 +32,9 @@ def test_a_database_member_names_what_mends_it(name: str, remedy: str) -> None:
 
 def test_a_full_store_of_the_dcs_is_not_mended_by_an_apply() -> None:
     status = '{"header":{"member_id":"1"},"leader":"1","errors":["memberID:1 alarm:NOSPACE"]}'
-    assert "alarm disarm" in read_etcd({"health": '{"health":"true"}', "status": status}).remedy
+    reading = read_etcd({"health": '{"health":"false","reason":"ALARM NOSPACE"}', "status": status})
+    assert "the store is full" in reading.reason
+    assert "alarm disarm" in reading.remedy
 
 
 def test_who_does_not_know_the_cause_points_to_the_plan_and_to_the_journal() -> None:

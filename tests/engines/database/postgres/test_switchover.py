@@ -240,6 +240,24 @@ def test_patroni_is_given_a_synchronous_replica_that_streams() -> None:
     assert best(Patroni("b", members=members), "a") == "c"
     with pytest.raises(HostError, match="nobody can take over"):
         best(Patroni("b", members=members[-1:]), "a")
+    members = cluster_of(b={"lag": "unknown"}, c={"lag": 9})["members"]
+    assert best(Patroni("b", members=members), "a") == "c"
+
+
+def test_a_restart_that_is_no_longer_pending_is_no_failure() -> None:
+    class Restarted(Dcs):
+        def request(self, path: str, *_: object, **__: object) -> dict[str, Any]:
+            raise urllib.error.HTTPError(
+                path, 503, "", Message(), io.BytesIO(b"restart conditions are not satisfied")
+            )
+
+        def try_get(self, path: str) -> dict[str, Any]:
+            asked.append(path)
+            return {"state": "running", "members": [{"role": "leader", "state": "running"}]}
+
+    asked: list[str] = []
+    script("postgres", "dynamic_config")["restart_member"](None, Restarted())
+    assert "/cluster" in asked, "it goes on to wait for the member"
 
 
 class Dcs:

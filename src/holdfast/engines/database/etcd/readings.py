@@ -19,6 +19,12 @@ def read_etcd(answer: Answer) -> Reading:
     facts = _parse_facts(status)
     if status.get("isLearner"):
         return Reading(State.STARTING, "learner", "has no vote until it has caught up", facts)
+    # During an alarm etcd calls itself unhealthy, although it has a quorum.
+    if health.get("reason") == "ALARM NOSPACE":
+        reason = "the store is full, and refuses every write (alarm NOSPACE)"
+        return Reading(State.DOWN, role, reason, facts, remedy=_DEFRAG_REMEDY)
+    if health.get("reason") == "ALARM CORRUPT":
+        return Reading(State.DOWN, role, "a member's data is damaged (alarm CORRUPT)", facts)
     if health.get("health") != "true":
         return Reading(State.DOWN, role, f"no quorum: {health.get('reason') or 'no leader answers'}", facts)
     if errors := status.get("errors"):

@@ -217,8 +217,9 @@ def restart_member(facts: MemberFacts, api: PatroniApi) -> None:
         with poolers_paused(facts, TRANSACTION_WAIT_S) if stops_leader else nullcontext():
             api.request("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
-        # Patroni also answers with an error if the server is still in recovery. That is not a failure.
-        if "still starting" not in (text := describe_error(error)):
+        # Patroni also answers with an error if the server is still in recovery, or no restart is pending any more.
+        text = describe_error(error)
+        if "still starting" not in text and "conditions are not satisfied" not in text:
             raise HostError(text) from None
     wait_until(f"{api.url} to run again", lambda: is_up(api), timeout_s=60)
 

@@ -215,12 +215,13 @@ def choose_candidate(api: PatroniApi, own_name: str) -> str:
     if not replicas:
         raise HostError("no replica is streaming: nobody can take over")
     intact_replicas = [member for member in replicas if not is_corrupt(member)]
-    # The role "replica" means an asynchronous replica. Those sort last.
-    candidate = min(
-        intact_replicas or replicas,
-        key=lambda member: (member["role"] == "replica", member.get("lag", 0), member["name"]),
-    )
-    return str(candidate["name"])
+
+    def rank(member: Json) -> tuple[bool, float, str]:
+        # The role "replica" means an asynchronous replica. Those sort last, and so does the lag "unknown".
+        lag = member.get("lag", 0)
+        return member["role"] == "replica", lag if isinstance(lag, int) else float("inf"), member["name"]
+
+    return str(min(intact_replicas or replicas, key=rank)["name"])
 
 
 def follows_new_leader(api: PatroniApi, own_name: str) -> bool:
