@@ -21,7 +21,6 @@ tests:
     input_series:
       - {series: 'holdfast_member_fact{fact="days unpatched",host="a"}', values: 7x9 8x40}
       - {series: 'holdfast_member_fact{fact="exploited vulnerabilities",host="a"}', values: 0x9 2x40}
-      - {series: 'holdfast_member_fact{fact="remote vulnerabilities",host="a"}', values: 0x9 2x40}
     alert_rule_test:
       - {alertname: SecurityUpdatesOverdue, eval_time: 9h}
       - alertname: SecurityUpdatesOverdue
@@ -40,13 +39,4 @@ tests:
             exp_annotations:
               runbook: holdfast runbook vulnerabilityexploited
               what: a has 2 vulnerabilities that are known to be exploited
-              remedy: run holdfast host patch; holdfast status lists the affected packages
-      - {alertname: VulnerabilityRemote, eval_time: 30h}
-      - alertname: VulnerabilityRemote
-        eval_time: 36h
-        exp_alerts:
-          - exp_labels: {severity: warning, follows: "false", fact: remote vulnerabilities, host: a}
-            exp_annotations:
-              runbook: holdfast runbook vulnerabilityremote
-              what: a has 2 vulnerabilities that can be exploited over the network
               remedy: run holdfast host patch; holdfast status lists the affected packages

@@ -26,7 +26,7 @@ rm -r /tmp/hello.deb "$folder"
 TRACKER = b"""VERSION 1
 CVE-2026-1,,made up for this test
 
-hello,0, HRF,2.10-1,
+hello,0,S  F,2.10-1,
 
 hello,hello
 """
@@ -58,13 +58,13 @@ def test_holes_are_found_and_gone_when_they_are_mended(
     cluster: LabCluster, tmp_path: Path, measured: Measured
 ) -> None:
     (tmp_path / STABLE.codename).write_bytes(zlib.compress(TRACKER))
-    (tmp_path / EXPLOITED_FILE).write_text('{"vulnerabilities": []}')
+    (tmp_path / EXPLOITED_FILE).write_text('{"vulnerabilities": [{"cveID": "CVE-2026-1"}]}')
     audit = ("check", "security", "--lists", str(tmp_path))
     before = cluster.data(*audit, expect=None)
     with holes(cluster):
         found = cluster.data(*audit, expect=3)
         assert "load the table" in cluster.holdfast("plan").stdout, "the rule that was added by hand"
-    high = {each["subject"] for each in found["findings"] if each["severity"] == "high"}
+    high = {each["subject"] for each in found["findings"] if each["severity"] in ("high", "critical")}
     assert high == {"8888/tcp", PASSWORDS, KEY, "hello"}
     assert high <= {each["subject"] for each in found["new"]}
     after = cluster.data(*audit, expect=None)

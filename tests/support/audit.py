@@ -37,9 +37,9 @@ CVE-2026-1,,a vulnerability, with a comma
 CVE-2026-2,,a local one
 CVE-2026-3,,nobody mends it
 
-openssl,0, HRF,3.5.5-1,3.0.18-1~deb12u1 3.5.4-1~deb13u2
-openssl,1, L F,3.5.5-1,3.5.4-1~deb13u2
-hello,2,  ? ,,
+openssl,0,S  F,3.5.5-1,3.0.18-1~deb12u1 3.5.4-1~deb13u2
+openssl,1,SL F,3.5.5-1,3.5.4-1~deb13u2
+hello,2,S ? ,,
 
 openssl,libssl3t64 openssl
 """

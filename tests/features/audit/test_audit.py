@@ -65,7 +65,7 @@ def test_a_vulnerability_is_there_until_a_version_of_its_own_release_mends_it() 
     vulnerability = LISTS.vulnerabilities["openssl"][0]
     versions = ("3.5.4-1~deb13u1", "3.5.4-1~deb13u2", "3.5.4-1~deb13u3", "3.0.18-1~deb12u1", "3.5.3-1", "3.5.5-1")
     assert [vulnerability.affects(each) for each in versions] == [True, False, False, False, True, False]
-    assert LISTS.vulnerabilities["hello"] == (Vulnerability("CVE-2026-3", "", (), is_remote=False, has_update=False),)
+    assert LISTS.vulnerabilities["hello"] == (Vulnerability("CVE-2026-3", "", (), has_update=False),)
 
 
 @pytest.mark.parametrize("data", [b"", b"<html>", zlib.compress(b"VERSION 2\n"), zlib.compress(b"VERSION 1\n\n\n")])
@@ -78,7 +78,7 @@ def test_what_is_no_list_of_vulnerabilities_is_refused(data: bytes) -> None:
 
 def test_an_old_package_is_found_by_its_vulnerabilities() -> None:
     found = list(packages.judge_packages("a", facts(), LISTS))
-    assert [(each.subject, each.severity) for each in found] == [("openssl", Severity.HIGH)]
+    assert [(each.subject, each.severity) for each in found] == [("openssl", Severity.MEDIUM)]
     assert "CVE-2026-1, CVE-2026-2" in found[0].evidence
     used = replace(
         LISTS, exploited_names=read_exploited(json.dumps({"vulnerabilities": [{"cveID": "CVE-2026-3"}]}).encode())

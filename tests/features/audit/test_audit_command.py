@@ -42,7 +42,7 @@ def carried(folder: Path) -> str:
     """A folder with lists of vulnerabilities."""
     folder.mkdir()
     (folder / STABLE.codename).write_bytes(packed(TRACKER))
-    (folder / EXPLOITED_FILE).write_text('{"vulnerabilities": []}')
+    (folder / EXPLOITED_FILE).write_text('{"vulnerabilities": [{"cveID": "CVE-2020-1"}]}')
     return str(folder)
 
 

@@ -8,7 +8,7 @@ from holdfast.features.audit.lists import EXPLOITED_FILE
 from tests.support.lab.cluster import LabCluster
 
 RUN_S, GAP_S = 1200.0, 3.0
-TRACKER = b"VERSION 1\nCVE-2026-1,,made up for this test\n\nopenssl,0,SHRF,99,\n\nopenssl,openssl\n"
+TRACKER = b"VERSION 1\nCVE-2026-1,,made up for this test\n\nopenssl,0,S  F,99,\n\nopenssl,openssl\n"
 
 
 def set_up(shop: LabCluster) -> LabCluster:

@@ -31,7 +31,6 @@ class Code(Enum):
     PACKAGE_LISTS_STALE = "apt's package lists are too old to tell which updates are pending"
     SECURITY_UPDATES_PENDING = "security updates are available and not installed"
     VULNERABILITY_EXPLOITED = "an installed package has a vulnerability that is known to be exploited"
-    VULNERABILITY_REMOTE = "an installed package has a vulnerability that can be exploited over the network"
 
     CERTIFICATE_EXPIRING = "the certificate that browsers see expires soon"
     CERTIFICATE_NOT_ISSUED = "the public certificate could not be obtained or renewed"

@@ -70,13 +70,9 @@ def _vulnerability_finding(
     exploited_entries = [entry for entry in urgent_entries if entry.name in lists.exploited_names]
     if exploited_entries:
         severity, summary = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
-    elif any(entry.is_remote for entry in urgent_entries):
-        severity, summary = Severity.HIGH, "has remotely exploitable vulnerabilities"
     else:
         severity, summary = Severity.MEDIUM, "has known vulnerabilities"
-    worst_first = sorted(
-        urgent_entries, key=lambda entry: (entry not in exploited_entries, not entry.is_remote, entry.name)
-    )
+    worst_first = sorted(urgent_entries, key=lambda entry: (entry not in exploited_entries, entry.name))
     evidence = f"version {version}: {join_limited(entry.name for entry in worst_first)}"
     remedy = REMEDY
     if not any(entry.has_update for entry in urgent_entries):

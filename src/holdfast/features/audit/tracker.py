@@ -23,14 +23,12 @@ class Vulnerability:
 
     - ``fixed_version``: the first version with the fix, which all later ones have too; "" if there is none.
     - ``other_fixed_versions``: older versions to which the fix was backported.
-    - ``is_remote``: whether the vulnerability can be exploited over the network.
     - ``has_update``: whether Debian has published a fixed package for the Debian release that the servers run.
     """
 
     name: str
     fixed_version: str
     other_fixed_versions: tuple[str, ...]
-    is_remote: bool
     has_update: bool
 
     def affects(self, version: str) -> bool:
@@ -69,10 +67,11 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
         for line in takewhile(bool, lines):
             package, name_index, flags, fixed_version, other_versions = line.split(",", 4)
             # The four flags are: "B" for a binary package, the urgency, "R" for remotely exploitable, and "F" for a
-            # published fix. Binary packages are skipped; only the combined list of all Debian releases has them.
+            # published fix. The tracker never sets "R", because it no longer imports that fact.
+            # Binary packages are skipped; only the combined list of all Debian releases has them.
             if flags[0] != "B":
-                name, is_remote, has_update = names[int(name_index)], flags[2] == "R", flags[3] == "F"
-                entry = Vulnerability(name, fixed_version, tuple(other_versions.split()), is_remote, has_update)
+                name, has_update = names[int(name_index)], flags[3] == "F"
+                entry = Vulnerability(name, fixed_version, tuple(other_versions.split()), has_update)
                 by_package.setdefault(package, []).append(entry)
     except (zlib.error, StopIteration, IndexError, UnicodeDecodeError) as error:
         raise ValueError(f"it cannot be read: {str(error) or 'it is truncated'}") from error
@@ -84,9 +83,12 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
 def read_exploited(data: bytes) -> frozenset[str]:
     """Return the CVE names in CISA's catalogue of exploited vulnerabilities. Raises ValueError."""
     try:
-        return frozenset(entry["cveID"] for entry in json.loads(data)["vulnerabilities"])
+        names = frozenset(entry["cveID"] for entry in json.loads(data)["vulnerabilities"])
     except (ValueError, KeyError, TypeError) as error:
         raise ValueError(f"it is not a catalogue of exploited vulnerabilities: {error}") from error
+    if not names:
+        raise ValueError("it lists no vulnerabilities")
+    return names
 
 
 def source_versions(packages: Iterable[InstalledPackage], kernel: str) -> Mapping[str, str]:

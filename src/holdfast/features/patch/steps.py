@@ -88,7 +88,7 @@ def _load_vulnerability_lists(cluster: Cluster, folder: Path | None) -> Vulnerab
     lists = asyncio.run(load_newest_lists(cluster.file, cluster.design.spec.debian, folder))
     for name, reason in lists.errors.items():
         date_note = f" after {lists.dates[name]:%Y-%m-%d}" if name in lists.dates else ""
-        say(f"no data on exploited or remotely exploitable vulnerabilities{date_note} ({reason})")
+        say(f"no data on exploited vulnerabilities{date_note} ({reason}); the servers keep what they know")
     return lists
 
 
@@ -171,12 +171,11 @@ def _warn_of_vulnerabilities(host: str, pending: PendingUpdates, exposure: Mappi
 
     ``exposure`` maps each source package to its vulnerabilities.
     """
-    for kind, label in (("exploited", "known to be exploited"), ("remote", "exploitable over the network")):
-        if affected_packages := [
-            f"{package} ({format_list(names_by_kind[kind], limit=3)})"
-            for package, names_by_kind in exposure.items()
-            if names_by_kind[kind]
-        ]:
-            say(clean(f"{host}: {label}: {', '.join(affected_packages)}"))
+    if affected_packages := [
+        f"{package} ({format_list(entry['exploited'], limit=3)})"
+        for package, entry in exposure.items()
+        if entry["exploited"]
+    ]:
+        say(clean(f"{host}: known to be exploited: {', '.join(affected_packages)}"))
     if pending.held_packages:
         say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held_packages)}"))

@@ -45,7 +45,6 @@ DEDICATED_ALERTS = {
     Code.DISK_NEARLY_FULL: "DiskNearlyFull",
     Code.SECURITY_UPDATES_PENDING: "SecurityUpdatesOverdue",
     Code.VULNERABILITY_EXPLOITED: "VulnerabilityExploited",
-    Code.VULNERABILITY_REMOTE: "VulnerabilityRemote",
     Code.WORKERS_STALLED: "WorkersStalled",
     Code.JOB_FAILED: "JobFailed",
     Code.JOB_OVERRAN: "JobOverdue",
@@ -175,13 +174,6 @@ HOST_ALERTS = (
         "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
         _PATCH_REMEDY,
         urgent=True,
-    ),
-    Alert(
-        "VulnerabilityRemote",
-        'holdfast_member_fact{fact="remote vulnerabilities"} > 0',
-        "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
-        _PATCH_REMEDY,
-        for_s=86400,
     ),
     Alert(
         "DiskFillsNow",

@@ -10,10 +10,6 @@ DAY_S = 86400
 # apt's package lists count as stale at this age. Normally a timer fetches them four times a day.
 STALE_DAYS = 2
 _MAX_LISTED_NAMES = 3
-_VULNERABILITY_KINDS = {
-    "exploited": (Code.VULNERABILITY_EXPLOITED, "known to be exploited"),
-    "remote": (Code.VULNERABILITY_REMOTE, "exploitable over the network"),
-}
 
 
 def read_patching(answer: Answer) -> Reading:
@@ -56,8 +52,7 @@ def read_patching(answer: Answer) -> Reading:
 def _update_metrics(pending_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
     metrics = {"security updates": len(pending_updates["since_s"])}
     metrics["days unpatched"] = _days_unpatched(pending_updates, now_s)
-    for kind in _VULNERABILITY_KINDS:
-        metrics[f"{kind} vulnerabilities"] = sum(len(details[kind]) for details in pending_updates["holes"].values())
+    metrics["exploited vulnerabilities"] = sum(len(entry["exploited"]) for entry in pending_updates["holes"].values())
     return metrics
 
 
@@ -76,12 +71,11 @@ def _update_warnings(pending_updates: Mapping[str, Any], now_s: int) -> Iterator
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
         summary = f"security updates pending for {age}: {_abbreviate_names(sorted(pending_updates['since_s']))}"
         yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast host patch installs them)"
-    for kind, (code, description) in _VULNERABILITY_KINDS.items():
-        affected_sources = {source: details for source, details in pending_updates["holes"].items() if details[kind]}
-        if affected_sources:
-            names = [f"{name} in {source}" for source, details in affected_sources.items() for name in details[kind]]
-            as_of = min(details["as_of"] for details in affected_sources.values())
-            yield code, f"vulnerabilities {description}, as of {as_of}: {_abbreviate_names(names)}"
+    if entries := {source: entry for source, entry in pending_updates["holes"].items() if entry["exploited"]}:
+        names = [f"{name} in {source}" for source, entry in entries.items() for name in entry["exploited"]]
+        as_of = min(entry["as_of"] for entry in entries.values())
+        summary = f"vulnerabilities known to be exploited, as of {as_of}: {_abbreviate_names(names)}"
+        yield Code.VULNERABILITY_EXPLOITED, summary
 
 
 def _abbreviate_names(names: list[str]) -> str:
