@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.testing.lab.plan import gateway
 from tests.support import project
-from tests.support.alerts import TEXT, design, settings
+from tests.support.alerts import TEXT, design, settings, without_repeated_annotations
 from tests.support.lab.alert_receivers import Messages, mail_server, self_signed, web_server
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
@@ -86,9 +86,10 @@ def test_every_rule_finds_what_it_is_for(cluster: LabCluster, messages: Messages
     assert messages
     folder = "/run/trial"
     cluster.inside("a", "mkdir", "-p", folder)
-    cluster.inside("a", "cp", "/etc/prometheus/rules.yml", folder)
+    rules = json.loads(cluster.inside("a", "cat", "/etc/prometheus/rules.yml").partition("\n")[2])
+    cluster.inside("a", "tee", f"{folder}/rules.yml", stdin=json.dumps(without_repeated_annotations(rules)))
     galera = settings(design(TEXT.replace("database: {}", "database: {engine: galera}")), "a", "rules.yml")
-    cluster.inside("a", "tee", f"{folder}/galera-rules.yml", stdin=json.dumps(galera))
+    cluster.inside("a", "tee", f"{folder}/galera-rules.yml", stdin=json.dumps(without_repeated_annotations(galera)))
     for cases in project.ROOT.glob("tests/data/*alerts*.yml"):
         cluster.inside("a", "tee", f"{folder}/{cases.name}", stdin=cases.read_text())
         assert "SUCCESS" in cluster.inside("a", "promtool", "test", "rules", f"{folder}/{cases.name}")
@@ -108,15 +109,17 @@ def test_people_are_told_by_mail_and_in_chats_and_somebody_outside_that_all_live
             mail_server(address, certificate, key, LOGIN) as (port, mails),
             mail_server(address, certificate, key, LOGIN, port=465) as (safe_port, safe_mails),
         ):
-            for name in ("slack", "teams", "alive"):
+            for name in ("slack", "rocketchat", "teams", "alive"):
                 (cluster.folder / name).write_text(f"{web.url}/{name}\n")
             (cluster.folder / "mail.key").write_text(f"{LOGIN[1]}\n")
             by_mail = ", ".join(MAIL.format(address, each, LOGIN[0]) for each in (port, safe_port))
-            ways = f"{by_mail}, {{slack: slack}}, {{teams: teams}}"
+            ways = f"{by_mail}, {{slack: slack}}, {{rocketchat: rocketchat}}, {{teams: teams}}"
             with_metrics(cluster, f"heartbeat: alive, alerts: [{ways}]")
+            assert cluster.data("check", "servers")["obstacles"] == []
             cluster.holdfast("alert", "test")
             # The command has waited until everybody had it.
             told = [mails[0], safe_mails[0], str(web.by("/slack")[0]), str(web.by("/teams")[0])]
+            told.append(web.by("/rocketchat")[0]["text"])
             assert all("this is a test: alerts reach you" in each for each in told), told
             assert mails[0].startswith("to ops@example.org\n")
             wait_for(lambda: [web.by("/alive")], 100)

@@ -28,3 +28,12 @@ def settings(made: Design, host: str, name: str) -> Any:
     parts = made.parts[Member("prometheus", host)]
     found = next(part for part in parts if isinstance(part, File) and part.path == f"/etc/prometheus/{name}")
     return json.loads(unescape_content(found.content).partition("\n")[2])
+
+
+def without_repeated_annotations(rules: Any) -> Any:
+    """Take off the annotations that only repeat others, so that the cases for promtool need not list them."""
+    for group in rules["groups"]:
+        for rule in group["rules"]:
+            for key in ("summary", "description"):
+                rule.get("annotations", {}).pop(key, None)
+    return rules

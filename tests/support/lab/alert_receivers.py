@@ -17,6 +17,12 @@ from aiosmtpd.smtp import AuthResult, Envelope, LoginPassword, Session
 
 # The port, and what came.
 Mails = tuple[int, list[str]]
+# What the services reply to a message that they take. Mattermost replies as Slack does.
+REPLIES = {
+    "/slack": (200, "text/html", b"ok"),
+    "/rocketchat": (200, "application/json", b'{"success":true}'),
+    "/teams": (202, "text/plain", b""),
+}
 
 
 @dataclass
@@ -39,10 +45,11 @@ def web_server(address: str) -> Iterator[Messages]:
         def do_POST(self) -> None:
             text = self.rfile.read(int(self.headers["Content-Length"]))
             messages.came.append((time.monotonic(), self.path, json.loads(text)))
-            self.send_response(200)
+            status, content_type, body = REPLIES.get(self.path, REPLIES["/slack"])
+            self.send_response(status)
+            self.send_header("Content-Type", content_type)
             self.end_headers()
-            # What Slack says to a message that it takes.
-            self.wfile.write(b"ok")
+            self.wfile.write(body)
 
         def log_message(self, *_words: object) -> None:
             pass

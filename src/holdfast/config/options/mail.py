@@ -1,15 +1,24 @@
 """Outgoing mail: the user's mail service, and the relay on each host of an application."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
+from holdfast.common.finding import Finding
 from holdfast.config.fields import Domain, Section, Server, matching
+from holdfast.config.options.announce import Announce
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.parts import Secret
 
 SMTP_PORT, SUBMISSION_PORT, IMPLICIT_TLS_PORT = 25, 587, 465
+# The ports that hosting providers close for outgoing connections, unless the customer asks.
+_BLOCKED_PORTS = {
+    "digitalocean": (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT),
+    "hetzner": (SMTP_PORT, IMPLICIT_TLS_PORT),
+}
+OTHER_PORT_REMEDY = "have the provider open that port, or name another one of your mail service, such as 2525"
 ADDRESS = "[A-Za-z0-9][A-Za-z0-9._+=-]*@[A-Za-z0-9][A-Za-z0-9.-]*"
 
 MailAddress = Annotated[str, matching(ADDRESS, "a mail address such as web@example.org")]
@@ -27,6 +36,23 @@ MailDomains = Annotated[
         "`mail.domains` that it serves, or all of `mail.domains` if no other application sends mail."
     ),
 ]
+
+
+def find_blocked_port(announce: Announce | None, port: int, option_path: str) -> Iterator[Finding]:
+    """Yield a finding if the provider that ``announce`` names blocks a mail server's port."""
+    if announce and port in _BLOCKED_PORTS.get(announce.provider or "", ()):
+        yield Finding(
+            f"{announce.provider} blocks port {port}, so no mail would leave", option_path, OTHER_PORT_REMEDY
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class MailRoute:
+    """A mail server that a member connects to, and when the member uses TLS."""
+
+    server: str
+    port: int
+    tls: Literal["required", "if offered", "never"]
 
 
 class MailService(Section):
@@ -58,6 +84,11 @@ class MailService(Section):
         """Name and port of the server."""
         name, _, port = self.server.partition(":")
         return name, int(port or SUBMISSION_PORT)
+
+    @property
+    def requires_tls(self) -> bool:
+        """Whether the server must show a valid certificate."""
+        return bool(self.user or self.ca) or self.endpoint[1] == IMPLICIT_TLS_PORT
 
     @property
     def secrets(self) -> dict[str, Secret]:

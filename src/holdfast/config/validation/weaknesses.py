@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, IPv4Network
 from holdfast.common.debian import STABLE, Debian
 from holdfast.common.finding import Finding, Severity
 from holdfast.common.grouping import group_by_key
+from holdfast.config.options.mail import find_blocked_port
 from holdfast.config.options.ssh import NEW_KEY_REMEDY, find_key_weakness
 from holdfast.config.spec import Layer, Spec
 from holdfast.config.validation.plain_secrets import has_secret, is_secret
@@ -246,6 +247,8 @@ def _check_external_services(spec: Spec) -> Iterator[Finding]:
         yield Finding(
             "each host would relay mail to itself: nothing is delivered", "mail.server", "name your mail service"
         )
+    if spec.mail:
+        yield from find_blocked_port(spec.edge.announce, spec.mail.endpoint[1], "mail.server")
     host_by_alias = {
         name: host.name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
     }

@@ -11,6 +11,7 @@ from datetime import datetime
 from holdfast.common.debian import Debian
 from holdfast.common.finding import Finding
 from holdfast.config.new_defaults import NewDefault
+from holdfast.config.options.mail import MailRoute
 from holdfast.config.sources.recipe import Recipe
 from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Host, Layer, Options, Problem, Spec
@@ -246,6 +247,7 @@ class Diagnostics:
       `core/contract/hooks/traffic.py`.
     - ``requests(context, application, position)``: the call that lists the newest requests in an edge's log. It
       answers ``now_s``, the fields of each `Request`, and the ``position`` at which the next call goes on.
+    - ``mail_routes(context)``: the mail servers that the member connects to; `holdfast check servers` tries them.
     - ``log_files(context)``: glob patterns of the member's logs that are not in the journal.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
     - ``migration_stall(context, database)``: a probe that estimates how long a migration of that database would stop
@@ -256,6 +258,7 @@ class Diagnostics:
 
     symptoms: tuple[Symptom, ...] = ()
     inspections: Callable[[Context], tuple[Inspection, ...]] = lambda context: ()
+    mail_routes: Callable[[Context], tuple[MailRoute, ...]] | None = None
     traffic: Callable[[Context, int], Call] | None = None
     requests: Callable[[Context, str, tuple[int, ...]], Call] | None = None
     log_files: Callable[[Context], tuple[str, ...]] = lambda context: ()

@@ -16,8 +16,8 @@ def check_servers(
 ) -> None:
     """Check that new servers and their network are fit for the cluster. It changes nothing.
 
-    holdfast plan and holdfast apply run the same checks on hosts that are not set up yet. The exit code is 7 if a
-    server is refused; warnings do not affect it.
+    holdfast plan and holdfast apply run the same checks on hosts that are not set up yet. The mail server is
+    tried from the other hosts too. The exit code is 7 if a server is refused; warnings do not affect it.
     """
     result = asyncio.run(examine_servers(open_cluster(file, without=without)))
     emit(output, result.as_json(), preflight_lines(result))

@@ -36,6 +36,7 @@ class Check(StrEnum):
     MTU = auto()
     DELAY = auto()
     LOSS = auto()
+    MAIL = auto()
     UNCHECKED = auto()
 
 

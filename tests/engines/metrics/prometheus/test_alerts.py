@@ -3,6 +3,7 @@
 import json
 import sys
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -15,6 +16,7 @@ from holdfast.core.contract.probes import Reading, State, reading_of
 from holdfast.core.contract.programs import _serialize_probe, with_imports
 from holdfast.core.contract.warnings import Code
 from holdfast.engines.metrics.prometheus.service.members import format_metrics
+from holdfast.engines.metrics.prometheus.spec import check_file_contents
 from holdfast.host.probe_runner import load_function
 from tests.support import project
 from tests.support.alerts import TEXT, design, settings
@@ -49,9 +51,37 @@ def test_starttls_is_asked_for_where_tls_does_not_begin_by_itself(server: str, s
     assert (mail["require_tls"], mail["hello"]) == (starttls, "[10.5.0.1]")
 
 
+def test_mail_without_a_login_is_encrypted_too_and_only_a_login_needs_a_valid_certificate() -> None:
+    def mail(text: str) -> Any:
+        return settings(design(text), "a", "alertmanager.yml")["receivers"][0]["email_configs"][0]
+
+    login = ", user: me, password: mail.key"
+    assert "tls_config" not in mail(TEXT)
+    assert mail(TEXT.replace(login, ""))["require_tls"]
+    assert not mail(TEXT.replace(login, ", tls: false"))["require_tls"]
+    with pytest.raises(SpecError, match="need TLS"):
+        design(TEXT.replace(login, f"{login}, tls: false"))
+
+
+def test_the_heartbeat_is_due_well_before_the_second_group_interval() -> None:
+    route = settings(design(), "a", "alertmanager.yml")["route"]["routes"][0]
+    assert (route["group_interval"], route["repeat_interval"]) == ("30s", "40s")
+
+
+@pytest.mark.parametrize(
+    ("path", "is_refused"),
+    [(f"hooks/{'6f' * 12}/{'Tk' * 24}", True), (f"hooks/{'m' * 26}", False), ("services/T01/B02/secret", False)],
+)
+def test_rocket_chat_is_not_taken_for_slack(path: str, is_refused: bool) -> None:
+    spec = design().spec
+    texts = {"alerts.1.slack": f"https://chat.example.org/{path}\n"}
+    found = check_file_contents(spec, spec.layers["metrics"], texts, datetime.now(UTC))
+    assert ["write `rocketchat`" in str(each) for each in found] == [True] * is_refused
+
+
 def test_somebody_is_told_in_one_way() -> None:
     both = TEXT.replace("{slack: slack.url}", "{slack: slack.url, teams: teams.url}")
-    with pytest.raises(SpecError, match="exactly one of `mail`, `slack`, `teams` and `webhook`"):
+    with pytest.raises(SpecError, match="exactly one of `mail`, `slack`, `rocketchat`, `teams` and `webhook`"):
         design(both)
 
 
@@ -108,6 +138,9 @@ def test_every_alert_says_what_to_do() -> None:
     alerts = [rule for group in groups for rule in group["rules"] if "alert" in rule]
     assert len({each["alert"] for each in alerts}) == len(alerts) > 10
     assert all(each["annotations"]["what"] and each["annotations"]["remedy"] for each in alerts)
+    for annotations in (each["annotations"] for each in alerts):
+        assert annotations["summary"] == annotations["what"]
+        assert annotations["remedy"] in annotations["description"]
 
 
 def test_every_alert_has_metrics_that_bring_it_about() -> None:

@@ -1,7 +1,7 @@
 """Exim: accepts mail from the applications on the same host, and relays it to the user's mail service."""
 
 from holdfast.core.contract.component import Component, Diagnostics, Membership
-from holdfast.engines.mail.exim.build import SPOOL, build, declare, place
+from holdfast.engines.mail.exim.build import SPOOL, build, declare, mail_routes, place
 from holdfast.engines.mail.exim.probes import inspections, probes
 
 component = Component(
@@ -13,5 +13,5 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data_folders=lambda _context: (SPOOL,)),
-    diagnostics=Diagnostics(inspections=inspections),
+    diagnostics=Diagnostics(inspections=inspections, mail_routes=mail_routes),
 )

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from functools import partial
 
-from holdfast.config.options.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailService, MailTerms
+from holdfast.config.options.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailRoute, MailService, MailTerms
 from holdfast.config.spec import Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Offer
 from holdfast.core.contract.hooks.live_import import opened_file
@@ -76,6 +76,12 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"/etc/systemd/system/{QUEUE_RUNNER}.service", _render("runner.service.j2")),
         *running_unit(f"{QUEUE_RUNNER}.timer", _render("runner.timer.j2")),
     )
+
+
+def mail_routes(context: Context) -> tuple[MailRoute, ...]:
+    """Return the mail service, if there is one."""
+    service = context.spec.mail
+    return (MailRoute(*service.endpoint, "required" if service.requires_tls else "if offered"),) if service else ()
 
 
 def _privilege_removal_steps() -> Iterator[Step]:

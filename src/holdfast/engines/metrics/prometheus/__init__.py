@@ -9,6 +9,7 @@ from holdfast.engines.metrics.prometheus.spec import (
     MetricsOptions,
     check,
     check_file_contents,
+    mail_routes,
     place,
     server_hosts,
     user_files,
@@ -37,6 +38,6 @@ component = Component(
         dropped_in_lab=("alerts", "heartbeat"),
     ),
     membership=Membership(data_folders=data_folders, archives=server_hosts, history=history),
-    diagnostics=Diagnostics(symptoms=SYMPTOMS),
+    diagnostics=Diagnostics(symptoms=SYMPTOMS, mail_routes=mail_routes),
     monitoring=Monitoring(monitor_neighbours=build_probing_parts, alert_commands=alert_commands),
 )

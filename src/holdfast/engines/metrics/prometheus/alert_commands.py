@@ -32,7 +32,8 @@ begun=$(date +%s) now=$(date -u +%FT%TZ) end=$(date -u -d '+40 seconds' +%FT%TZ)
 wanted=$(($(accepted "$@") + receivers))
 "$@" --fail --header 'Content-Type: application/json' --data "[{
     \\"labels\\": {\\"alertname\\": \\"Trial\\", \\"severity\\": \\"warning\\"},
-    \\"annotations\\": {\\"what\\": \\"this is a test: alerts reach you\\", \\"remedy\\": \\"nothing\\"},
+    \\"annotations\\": {\\"what\\": \\"this is a test: alerts reach you\\", \\"remedy\\": \\"nothing\\",
+        \\"summary\\": \\"this is a test: alerts reach you\\"},
     \\"startsAt\\": \\"$now\\", \\"endsAt\\": \\"$end\\"}]" "$address/api/v2/alerts" || exit
 while [ "$(accepted "$@")" -lt "$wanted" ]; do
     errors=$(journalctl --unit prometheus-alertmanager --since "@$begun" --output cat --quiet |
@@ -66,7 +67,8 @@ def alert_commands(context: Context) -> AlertCommands | None:
         if not any(receiver.releases for receiver in MetricsOptions.of(context.layer).alerts):
             return ()
         # Chat services read <…> and […](…) as mentions and links.
-        annotations = json.dumps({"what": clean(text).translate(str.maketrans("<>[]", "()()"))})
+        message = clean(text).translate(str.maketrans("<>[]", "()()"))
+        annotations = json.dumps({"what": message, "summary": message})
         return shell_argv(ANNOUNCE_SCRIPT, RELEASE_ALERT, annotations, *curl, f"{base_url}/api/v2/alerts")
 
     return AlertCommands(list_argv, read_alerts, test_argv, announce_argv)

@@ -5,7 +5,7 @@ from typing import Any
 from holdfast.config.options.mail import IMPLICIT_TLS_PORT, MailService
 from holdfast.core.contract.parts import escape_marks
 from holdfast.engines.metrics.prometheus.alerts import DIED_RECENTLY
-from holdfast.engines.metrics.prometheus.spec import MetricsOptions, Receiver
+from holdfast.engines.metrics.prometheus.spec import Mail, MetricsOptions, Receiver
 
 OPERATORS_RECEIVER, HEARTBEAT_RECEIVER, NULL_RECEIVER = "people", "heartbeat", "nobody"
 # News of a release travels as an alert of this name, to a receiver of its own.
@@ -29,8 +29,8 @@ def configuration(
     releases_receiver: dict[str, Any] = {}
     for index, receiver in enumerate(options.alerts):
         config_key, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
-        if mail_service and receiver.mail and not receiver.mail.server:
-            settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
+        if receiver.mail:
+            settings |= _mail_server_settings(receiver.mail, mail_service, f"{folder}/service")
         operators_receiver.setdefault(config_key, []).append({"send_resolved": True, **settings})
         if receiver.releases:
             text = {"text": _NEWS} if "text" in settings else {}
@@ -61,7 +61,8 @@ def configuration(
                     "receiver": HEARTBEAT_RECEIVER,
                     "group_wait": "0s",
                     "group_interval": "30s",
-                    "repeat_interval": "1m",
+                    # It is checked at each group interval, where "1m" would often be missed by a moment.
+                    "repeat_interval": "40s",
                 },
                 {"matchers": [f'alertname="{DIED_RECENTLY}"'], "receiver": NULL_RECEIVER},
                 *([releases_route] if releases_receiver else []),
@@ -81,16 +82,22 @@ def configuration(
     }
 
 
-def _mail_service_settings(mail_service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
-    """Return the settings that send mail through the cluster's mail service."""
-    hostname, port = mail_service.endpoint
-    return {
-        "from": escape_marks(sender or mail_service.sender),
-        "smarthost": f"{hostname}:{port}",
-        "require_tls": bool(mail_service.user or mail_service.ca) and port != IMPLICIT_TLS_PORT,
-        **_login_settings(mail_service.user, f"{path_prefix}.password"),
-        **({"tls_config": {"ca_file": f"{path_prefix}.ca"}} if mail_service.ca else {}),
+def _mail_server_settings(mail: Mail, service: MailService | None, path_prefix: str) -> dict[str, Any]:
+    """Return how a receiver reaches its mail server. The service's secrets are in files at ``path_prefix``."""
+    route = mail.route(service)
+    settings: dict[str, Any] = {
+        "smarthost": f"{route.server}:{route.port}",
+        # This option means STARTTLS. Port 465 uses TLS from the first byte instead.
+        "require_tls": mail.tls and route.port != IMPLICIT_TLS_PORT,
     }
+    if not mail.needs_valid_certificate(service):
+        # As between mail servers: a relay that asks for no login often has a certificate of its own making.
+        settings["tls_config"] = {"insecure_skip_verify": True}
+    if service and not mail.server:
+        settings["from"] = escape_marks(mail.sender or service.sender)
+        settings |= _login_settings(service.user, f"{path_prefix}.password")
+        settings |= {"tls_config": {"ca_file": f"{path_prefix}.ca"}} if service.ca else {}
+    return settings
 
 
 def _login_settings(user: str, password_file: str) -> dict[str, str]:
@@ -101,16 +108,12 @@ def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tu
     """Return a receiver's configuration key and settings. The paths of its secrets start with ``path_prefix``."""
     title, text = '{{ template "title" . }}', '{{ template "text" . }}'
     if receiver.mail:
-        server = receiver.mail.server if ":" in receiver.mail.server else f"{receiver.mail.server}:25"
         return "email_configs", {
             "to": escape_marks(", ".join(receiver.mail.to)),
             "from": escape_marks(receiver.mail.sender),
-            "smarthost": server,
             # The name for the SMTP greeting (HELO). Many servers refuse the default, "localhost".
             "hello": f"[{address}]",
             **_login_settings(receiver.mail.user, f"{path_prefix}.mail.password"),
-            # This option means STARTTLS. Port 465 uses TLS from the first byte instead.
-            "require_tls": bool(receiver.mail.user) and not server.endswith(f":{IMPLICIT_TLS_PORT}"),
             "headers": {"Subject": title},
             "html": "",
             "text": text,
@@ -122,6 +125,10 @@ def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tu
             "title_link": "",
             "text": text,
         }
+    if receiver.rocketchat:
+        # Rocket.Chat shows the key "text" of any JSON, but its reply counts as an error for `slack_configs`. This
+        # receiver reads only the reply's status. `rocketchat_configs` takes no webhook, only a user's access token.
+        return "msteams_configs", {"webhook_url_file": f"{path_prefix}.rocketchat", "text": f"*{title}*\n{text}"}
     if receiver.teams:
         return "msteamsv2_configs", {"webhook_url_file": f"{path_prefix}.teams", "title": title, "text": text}
     return "webhook_configs", {"url_file": f"{path_prefix}.webhook"}

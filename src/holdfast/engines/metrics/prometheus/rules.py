@@ -84,6 +84,9 @@ def _alert_rule(alert: Alert, runbook_url: str, console_url: str) -> dict[str, A
     runbook = {"runbook": f"holdfast runbook {alert.topic}", **link} if alert.topic else {}
     page = {"console_url": f"{console_url}#/app/{{{{ $labels.application }}}}"} if console_url else {}
     cause = {"cause": alert.cause, **page} if alert.cause else {}
+    # Services that read Alertmanager's JSON, such as ntfy, show only these two.
+    sentences = filter(None, (alert.cause, f"What to do: {alert.remedy}."))
+    usual = {"summary": alert.message, "description": ". ".join(sentences)}
     return {
         "alert": alert.name,
         "expr": alert.expression,
@@ -94,5 +97,5 @@ def _alert_rule(alert: Alert, runbook_url: str, console_url: str) -> dict[str, A
             # Alertmanager inhibits the alerts with follows="true" after a host has died; see `routes.py`.
             "follows": str(alert.muted_by_dead_host).lower(),
         },
-        "annotations": {"what": alert.message, "remedy": alert.remedy, **cause, **runbook},
+        "annotations": {"what": alert.message, "remedy": alert.remedy, **cause, **runbook, **usual},
     }

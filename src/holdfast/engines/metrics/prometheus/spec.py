@@ -12,13 +12,18 @@ from holdfast.common.domains import covers
 from holdfast.common.finding import Finding, Severity
 from holdfast.config.fields import Section, Server, matching
 from holdfast.config.options import key_files
+from holdfast.config.options.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailRoute, MailService, find_blocked_port
 from holdfast.config.options.storage import Days, Word
 from holdfast.config.spec import ApplicationOptions, Layer, Problem, Spec
+from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.history import MovingLayer
 from holdfast.core.contract.hooks.monitoring import MonitoringOptions
 from holdfast.core.contract.parts import Secret
 
 Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as ops@example.org")]
+URL_CHANNELS = ("slack", "rocketchat", "teams", "webhook")
+# Rocket.Chat's webhooks end with an ID and a token. Those of Slack and Mattermost have other forms.
+_ROCKET_CHAT_URL = re.compile(r"/hooks/(\w{17}|[0-9a-f]{24})/[\w%]+\s*$")
 
 
 class Mail(Section):
@@ -31,16 +36,27 @@ class Mail(Section):
     sender: Mailbox = Field(default="", description="Sender address; required with `server`.")
     user: Word = Field(default="", description="User name for `server`.")
     password: str = Field(default="", description="File with the password, beside the cluster file.")
+    tls: bool = Field(default=True, description="Set it to false for a server that offers no TLS and needs no login.")
+
+    def route(self, service: MailService | None) -> MailRoute:
+        """Return the server that takes these alerts. Alertmanager insists on TLS or does without: it cannot try."""
+        name, _, port = self.server.partition(":")
+        endpoint = service.endpoint if service and not self.server else (name, int(port or SMTP_PORT))
+        return MailRoute(*endpoint, "required" if self.tls else "never")
+
+    def needs_valid_certificate(self, service: MailService | None) -> bool:
+        """Return whether a login, a CA or the port calls for TLS with a certificate that can be verified."""
+        if service and not self.server:
+            return service.requires_tls
+        return bool(self.user) or self.route(service).port == IMPLICIT_TLS_PORT
 
 
 class Receiver(Section):
     """A receiver of alerts; set exactly one channel. Secret URLs are kept in files beside the cluster file."""
 
     mail: Mail | None = Field(default=None, description="Send the alerts by mail.")
-    slack: str = Field(
-        default="",
-        description="File with the URL of an incoming webhook (Slack, Mattermost, Rocket.Chat).",
-    )
+    slack: str = Field(default="", description="File with the URL of an incoming webhook of Slack or Mattermost.")
+    rocketchat: str = Field(default="", description="File with the URL of an incoming webhook of Rocket.Chat.")
     teams: str = Field(default="", description="File with the URL of a Microsoft Teams workflow.")
     webhook: str = Field(
         default="", description="File with any other URL, which receives JSON in Alertmanager's webhook format."
@@ -75,7 +91,7 @@ def user_files(layer: Layer) -> Mapping[str, str]:
     options = MetricsOptions.of(layer)
     paths = {"heartbeat": options.heartbeat}
     for index, receiver in enumerate(options.alerts):
-        paths |= {f"alerts.{index}.{kind}": getattr(receiver, kind) for kind in ("slack", "teams", "webhook")}
+        paths |= {f"alerts.{index}.{kind}": getattr(receiver, kind) for kind in URL_CHANNELS}
         paths |= {f"alerts.{index}.mail.password": receiver.mail.password} if receiver.mail else {}
     return {option: path for option, path in paths.items() if path}
 
@@ -87,6 +103,14 @@ def mail_service_secrets(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
     """
     is_used = any(receiver.mail and not receiver.mail.server for receiver in MetricsOptions.of(layer).alerts)
     return spec.mail.secrets if spec.mail and is_used else {}
+
+
+def mail_routes(context: Context) -> tuple[MailRoute, ...]:
+    """Return the mail servers to which a member sends alerts."""
+    if context.host.name not in server_hosts(context.spec, context.layer):
+        return ()
+    receivers = MetricsOptions.of(context.layer).alerts
+    return tuple(receiver.mail.route(context.spec.mail) for receiver in receivers if receiver.mail)
 
 
 def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -109,9 +133,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield from _check_urls(spec, layer)
     for index, receiver in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
-        channels = [name for name in ("mail", "slack", "teams", "webhook") if getattr(receiver, name)]
+        channels = [name for name in ("mail", *URL_CHANNELS) if getattr(receiver, name)]
         if len(channels) != 1:
-            message = "a receiver needs exactly one of `mail`, `slack`, `teams` and `webhook`"
+            message = "a receiver needs exactly one of `mail`, `slack`, `rocketchat`, `teams` and `webhook`"
             yield Problem(path, message, "write each as a separate item")
         if receiver.mail and bool(receiver.mail.user) != bool(receiver.mail.password):
             yield Problem((*path, "mail"), "`user` and `password` must be given together", "give both or none")
@@ -120,6 +144,8 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if receiver.mail and not receiver.mail.server and (receiver.mail.user or not spec.mail):
             hint = "add `server`" if receiver.mail.user else "name your mail service under the top-level key `mail`"
             yield Problem((*path, "mail"), "there is no server to send this mail", hint)
+        if receiver.mail and not receiver.mail.tls and receiver.mail.needs_valid_certificate(spec.mail):
+            yield Problem((*path, "mail", "tls"), "a login, a `ca` and port 465 need TLS", "remove `tls: false`")
 
 
 def _check_urls(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -149,10 +175,13 @@ def check_file_contents(
     }
     problems = []
     for option, text in texts.items():
+        path = ("layers", layer.name, *(int(key) if key.isdigit() else key for key in option.split(".")))
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://")):
-            keys = (int(key) if key.isdigit() else key for key in option.split("."))
             hint = "write the URL into it, as one line that begins with https://"
-            problems.append(Problem(("layers", layer.name, *keys), "this file contains no URL", hint))
+            problems.append(Problem(path, "this file contains no URL", hint))
+        elif option.endswith("slack") and _ROCKET_CHAT_URL.search(text):
+            message = "this is a URL of Rocket.Chat, where every alert would repeat without end"
+            problems.append(Problem(path, message, "write `rocketchat` instead of `slack`"))
     if problems:
         return tuple(problems)
     return (*key_files.find_malformed_files(layer, texts, expected_formats), *_find_unsafe_urls(spec, layer, texts))
@@ -175,11 +204,17 @@ def _find_unsafe_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Ite
             elif url["scheme"] == "http" and url["host"] not in loopback:
                 message = "this URL is not encrypted: an eavesdropper can read it, and send forged messages"
                 yield Finding(message, option_path, "use https://")
+            if url["host"].startswith("ntfy.") and "?" not in text:
+                yield Finding("ntfy would show raw JSON", option_path, "end the URL with ?template=alertmanager")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield a finding if some failure could occur without anybody being notified."""
     options = MetricsOptions.of(layer)
+    for index, receiver in enumerate(options.alerts):
+        if receiver.mail and receiver.mail.server:
+            option_path = f"layers.{layer.name}.alerts.{index}.mail.server"
+            yield from find_blocked_port(spec.edge.announce, receiver.mail.route(None).port, option_path)
     if len(layer.hosts) == 1 and len(spec.hosts) > 1 and options.alerts and not options.heartbeat:
         message = f"only {layer.hosts[0]} sends alerts: nobody is notified when it dies"
         yield Finding(message, f"layers.{layer.name}.hosts", "name two hosts")
