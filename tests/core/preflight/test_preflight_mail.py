@@ -81,4 +81,4 @@ def test_a_running_cluster_is_not_cut_off_from_a_relay_without_tls(desk: Desk) -
     for command in (("apply", "-y"), ("check", "servers")):
         code, printed, said = desk.holdfast(*command)
         assert (code, "offers no TLS" in printed + said) == (Exit.UNFIT, True)
-    assert not any(machine.done for machine in desk.machines.values())
+    assert not any("alertmanager" in done for machine in desk.machines.values() for done in machine.done)

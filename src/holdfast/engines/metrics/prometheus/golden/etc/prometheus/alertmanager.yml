@@ -19,7 +19,7 @@
     "receiver": "heartbeat",
     "group_wait": "0s",
     "group_interval": "30s",
-    "repeat_interval": "1m"
+    "repeat_interval": "40s"
    },
    {
     "matchers": [

@@ -25,7 +25,9 @@
      "annotations": {
       "what": "applications on {{ $labels.host }} cannot reach a database that accepts writes",
       "remedy": "holdfast status shows whether the database is down, or only unreachable from that host",
-      "runbook": "holdfast runbook databaseunreachable"
+      "runbook": "holdfast runbook databaseunreachable",
+      "summary": "applications on {{ $labels.host }} cannot reach a database that accepts writes",
+      "description": "What to do: holdfast status shows whether the database is down, or only unreachable from that host."
      }
     }
    ]
@@ -47,7 +49,9 @@
       "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"RequestsFail\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
       "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
       "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
-      "runbook": "holdfast runbook requestsfail"
+      "runbook": "holdfast runbook requestsfail",
+      "summary": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"RequestsFail\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "description": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}. What to do: {{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}."
      }
     },
     {
@@ -63,7 +67,9 @@
       "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"RequestsSlow\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
       "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
       "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
-      "runbook": "holdfast runbook requestsslow"
+      "runbook": "holdfast runbook requestsslow",
+      "summary": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"RequestsSlow\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "description": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}. What to do: {{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}."
      }
     },
     {
@@ -79,7 +85,9 @@
       "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"TrafficStopped\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
       "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
       "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
-      "runbook": "holdfast runbook trafficstopped"
+      "runbook": "holdfast runbook trafficstopped",
+      "summary": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"TrafficStopped\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "description": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}. What to do: {{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}."
      }
     },
     {
@@ -95,7 +103,9 @@
       "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"CheckFails\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
       "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
       "cause": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
-      "runbook": "holdfast runbook checkfails"
+      "runbook": "holdfast runbook checkfails",
+      "summary": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,alert=\"CheckFails\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "description": "{{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}. What to do: {{ with query (printf `holdfast_application_cause{application=%q,rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}."
      }
     },
     {
@@ -109,7 +119,9 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
       "remedy": "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
-      "runbook": "holdfast runbook {{ or $labels.code \"WorkersStalled\" | toLower }}"
+      "runbook": "holdfast runbook {{ or $labels.code \"WorkersStalled\" | toLower }}",
+      "summary": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "description": "What to do: run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}."
      }
     },
     {
@@ -123,7 +135,9 @@
      "annotations": {
       "what": "host {{ $labels.host }} does not answer{{ with query \"holdfast_interruption_seconds > 0\" }}; nobody could write to the database for about {{ . | first | value | printf \"%.0f\" }} s{{ end }}",
       "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast host replace {{ $labels.host }}",
-      "runbook": "holdfast runbook hostdown"
+      "runbook": "holdfast runbook hostdown",
+      "summary": "host {{ $labels.host }} does not answer{{ with query \"holdfast_interruption_seconds > 0\" }}; nobody could write to the database for about {{ . | first | value | printf \"%.0f\" }} s{{ end }}",
+      "description": "What to do: check its power and network; if it is lost for good, set up a new server and run holdfast host replace {{ $labels.host }}."
      }
     },
     {
@@ -136,7 +150,9 @@
      },
      "annotations": {
       "what": "host {{ $labels.host }} died within the last hour",
-      "remedy": "nothing"
+      "remedy": "nothing",
+      "summary": "host {{ $labels.host }} died within the last hour",
+      "description": "What to do: nothing."
      }
     }
    ]
@@ -155,7 +171,9 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
       "remedy": "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
-      "runbook": "holdfast runbook {{ or $labels.code \"JobFailed\" | toLower }}"
+      "runbook": "holdfast runbook {{ or $labels.code \"JobFailed\" | toLower }}",
+      "summary": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "description": "What to do: run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}."
      }
     },
     {
@@ -169,7 +187,9 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
       "remedy": "run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}",
-      "runbook": "holdfast runbook {{ or $labels.code \"JobOverdue\" | toLower }}"
+      "runbook": "holdfast runbook {{ or $labels.code \"JobOverdue\" | toLower }}",
+      "summary": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "description": "What to do: run holdfast logs --app {{ $labels.member }} --host {{ $labels.host }}."
      }
     },
     {
@@ -183,7 +203,9 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"reason\" }}{{ end }}",
       "remedy": "{{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}",
-      "runbook": "holdfast runbook engineunhealthy"
+      "runbook": "holdfast runbook engineunhealthy",
+      "summary": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"reason\" }}{{ end }}",
+      "description": "What to do: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}."
      }
     },
     {
@@ -197,12 +219,14 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"reason\" }}{{ end }}",
       "remedy": "{{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}",
-      "runbook": "holdfast runbook helperunhealthy"
+      "runbook": "holdfast runbook helperunhealthy",
+      "summary": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"reason\" }}{{ end }}",
+      "description": "What to do: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}."
      }
     },
     {
      "alert": "MemberWarning",
-     "expr": "max by (host, member, code) (holdfast_member_warning{code!~\"DISK_NEARLY_FULL|SECURITY_UPDATES_PENDING|VULNERABILITY_EXPLOITED|VULNERABILITY_REMOTE|WORKERS_STALLED|JOB_FAILED|JOB_OVERRAN|SSH_PASSWORD_LOGIN|IMPORT_FOLLOWING\"}) == 1",
+     "expr": "max by (host, member, code) (holdfast_member_warning{code!~\"DISK_NEARLY_FULL|SECURITY_UPDATES_PENDING|VULNERABILITY_EXPLOITED|WORKERS_STALLED|JOB_FAILED|JOB_OVERRAN|SSH_PASSWORD_LOGIN|IMPORT_FOLLOWING\"}) == 1",
      "for": "900s",
      "labels": {
       "severity": "warning",
@@ -211,7 +235,9 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
       "remedy": "nothing is broken yet; holdfast status shows it too",
-      "runbook": "holdfast runbook {{ or $labels.code \"MemberWarning\" | toLower }}"
+      "runbook": "holdfast runbook {{ or $labels.code \"MemberWarning\" | toLower }}",
+      "summary": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "description": "What to do: nothing is broken yet; holdfast status shows it too."
      }
     },
     {
@@ -225,7 +251,9 @@
      "annotations": {
       "what": "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
       "remedy": "on that host: journalctl -u prometheus-members -u prometheus-requests",
-      "runbook": "holdfast runbook healthchecksstale"
+      "runbook": "holdfast runbook healthchecksstale",
+      "summary": "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
+      "description": "What to do: on that host: journalctl -u prometheus-members -u prometheus-requests."
      }
     },
     {
@@ -239,7 +267,9 @@
      "annotations": {
       "what": "{{ $value }} services on {{ $labels.host }} have needed a restart for a week, to load their updates",
       "remedy": "holdfast apply restarts them, one member at a time",
-      "runbook": "holdfast runbook restartoverdue"
+      "runbook": "holdfast runbook restartoverdue",
+      "summary": "{{ $value }} services on {{ $labels.host }} have needed a restart for a week, to load their updates",
+      "description": "What to do: holdfast apply restarts them, one member at a time."
      }
     },
     {
@@ -253,7 +283,9 @@
      "annotations": {
       "what": "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
       "remedy": "run holdfast host patch; holdfast status lists the affected packages",
-      "runbook": "holdfast runbook securityupdatesoverdue"
+      "runbook": "holdfast runbook securityupdatesoverdue",
+      "summary": "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
+      "description": "What to do: run holdfast host patch; holdfast status lists the affected packages."
      }
     },
     {
@@ -267,21 +299,9 @@
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
       "remedy": "run holdfast host patch; holdfast status lists the affected packages",
-      "runbook": "holdfast runbook vulnerabilityexploited"
-     }
-    },
-    {
-     "alert": "VulnerabilityRemote",
-     "expr": "holdfast_member_fact{fact=\"remote vulnerabilities\"} > 0",
-     "for": "86400s",
-     "labels": {
-      "severity": "warning",
-      "follows": "false"
-     },
-     "annotations": {
-      "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
-      "remedy": "run holdfast host patch; holdfast status lists the affected packages",
-      "runbook": "holdfast runbook vulnerabilityremote"
+      "runbook": "holdfast runbook vulnerabilityexploited",
+      "summary": "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
+      "description": "What to do: run holdfast host patch; holdfast status lists the affected packages."
      }
     },
     {
@@ -295,7 +315,9 @@
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
       "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail",
-      "runbook": "holdfast runbook diskfillsnow"
+      "runbook": "holdfast runbook diskfillsnow",
+      "summary": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
+      "description": "What to do: find what is growing: du -xh --max-depth=3 / | sort -h | tail."
      }
     },
     {
@@ -309,7 +331,9 @@
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
       "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail",
-      "runbook": "holdfast runbook disknearlyfull"
+      "runbook": "holdfast runbook disknearlyfull",
+      "summary": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
+      "description": "What to do: find what is growing: du -xh --max-depth=3 / | sort -h | tail."
      }
     },
     {
@@ -323,7 +347,9 @@
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within three days",
       "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail",
-      "runbook": "holdfast runbook diskfillssoon"
+      "runbook": "holdfast runbook diskfillssoon",
+      "summary": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within three days",
+      "description": "What to do: find what is growing: du -xh --max-depth=3 / | sort -h | tail."
      }
     },
     {
@@ -337,7 +363,9 @@
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value | humanizePercentage }} of its memory left",
       "remedy": "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head",
-      "runbook": "holdfast runbook memoryalmostfull"
+      "runbook": "holdfast runbook memoryalmostfull",
+      "summary": "{{ $labels.host }} has {{ $value | humanizePercentage }} of its memory left",
+      "description": "What to do: find what uses it, before the kernel kills a process: ps aux --sort=-rss | head."
      }
     }
    ]
@@ -356,7 +384,9 @@
      "annotations": {
       "what": "{{ $labels.job }} has no leader: nobody can write",
       "remedy": "holdfast status shows why no member is promoted",
-      "runbook": "holdfast runbook databasewithoutleader"
+      "runbook": "holdfast runbook databasewithoutleader",
+      "summary": "{{ $labels.job }} has no leader: nobody can write",
+      "description": "What to do: holdfast status shows why no member is promoted."
      }
     },
     {
@@ -370,7 +400,9 @@
      "annotations": {
       "what": "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
       "remedy": "bring back a host with a replica; holdfast status shows why it is not replicating",
-      "runbook": "holdfast runbook databasewithoutstandby"
+      "runbook": "holdfast runbook databasewithoutstandby",
+      "summary": "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
+      "description": "What to do: bring back a host with a replica; holdfast status shows why it is not replicating."
      }
     }
    ]
@@ -389,7 +421,9 @@
      },
      "annotations": {
       "what": "the monitoring works",
-      "remedy": "nothing"
+      "remedy": "nothing",
+      "summary": "the monitoring works",
+      "description": "What to do: nothing."
      }
     }
    ]
@@ -408,7 +442,9 @@
      "annotations": {
       "what": "{{ $labels.host }} cannot send alerts by {{ $labels.integration }}",
       "remedy": "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test",
-      "runbook": "holdfast runbook alertsnotdelivered"
+      "runbook": "holdfast runbook alertsnotdelivered",
+      "summary": "{{ $labels.host }} cannot send alerts by {{ $labels.integration }}",
+      "description": "What to do: on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test."
      }
     }
    ]
