@@ -158,3 +158,18 @@ def test_an_expired_certificate_is_a_total_outage(tmp_path: Path) -> None:
     before, after = judge(tmp_path, [], (ends_s - 5, ends_s + 5), str(certificate))
     assert (before.state, after.state) == ("served", "down")
     assert alerts([after]) == ["the site is refused by browsers: its certificate has expired"]
+
+
+def test_pictures_behind_a_redirecting_script_are_no_loop(tmp_path: Path) -> None:
+    pages = [Hit(2 * visit, f"10.9.0.{visit}", "GET", "/") for visit in range(100)]
+    thumbnails = [
+        replace(page, at_s=page.at_s + 0.1 + number / 1000, path="/thumb.php", status=302)
+        for page in pages[50:]
+        for number in range(8)
+    ]
+    assert alerts(judge(tmp_path, [*pages, *thumbnails], [200])) == []
+
+
+def test_an_attack_on_one_page_of_a_site_without_visitors_wakes_nobody(tmp_path: Path) -> None:
+    attack = [Hit(step, "10.6.6.6", "GET", "/search", 500 if step else 200) for step in range(120)]
+    assert alerts(judge(tmp_path, attack, [120])) == []

@@ -113,6 +113,9 @@ def _mark_loops(requests: Requests) -> Iterator[Request]:
             runs.pop(request.client, None)
             continue
         repeats = runs.setdefault(request.client, {}).setdefault(request.path, [])
+        # Each hop waits for the one before. Pictures behind one redirecting script are fetched at the same time.
+        if repeats and request.at_s < _end_s(repeats[-1]):
+            continue
         repeats.append(request)
         if len(repeats) >= _LOOP_REPEATS and request.at_s - repeats[-_LOOP_REPEATS].at_s <= _LOOP_S:
             looping.update(repeats[-_LOOP_REPEATS:])
@@ -218,14 +221,12 @@ class _Episode:
         past can tell which.
         """
         is_one_address = sum(request.client[0] == busiest for request in self.affected) > len(self.affected) / 2
-        earlier, good = (
-            [
-                request
-                for request in side
-                if is_served(request) and (request.client[0] == busiest or not is_one_address)
-            ]
-            for side in (self.earlier, [request for request in self.requests if not self.is_affected(request)])
-        )
+
+        def is_good(request: Request) -> bool:
+            return is_served(request) and (request.client[0] == busiest or not is_one_address)
+
+        earlier = [request for request in self.earlier if is_good(request)]
+        good = [request for request in self.requests if is_good(request) and not self.is_affected(request)]
         if not earlier or earlier[-1].at_s - earlier[0].at_s < LASTING_S:
             return False
         onset_s = self.onset_s
@@ -254,14 +255,15 @@ class _Episode:
         is_important = is_sum(self.route) or self.requests[0].method not in ("GET", "HEAD")
         if not is_important or self.harm not in (Harm.FAILS, Harm.LOOPS):
             return False
-        victims = [request.client[0] for request in visits if has_failed(request) or request.is_loop]
-        if len(set(victims)) >= MIN_COUNT and len(victims) >= max(
-            FAILING_SHARE * len(visits), min(_MIN_PAST, len(visits) / 2)
-        ):
+        victims = [request.client[0] for request in visits if has_failed(request)]
+        is_frequent = len(victims) >= max(FAILING_SHARE * len(visits), min(_MIN_PAST, len(visits) / 2))
+        if self.harm is Harm.FAILS and is_frequent and len(set(victims)) >= MIN_COUNT:
             return True
-        # Customers keep asking for the same pages, whereas a scanner tries each path once.
-        is_repeated = len(broken) >= max(_MIN_PAST, 2 * len({request.path for request in broken}))
-        return is_sum(self.route) and self.share >= 0.9 and is_repeated
+        # Customers keep asking for the same pages. A scanner tries each path once, or attacks one of a working site.
+        paths = {request.path for request in broken}
+        is_repeated = len(broken) >= max(_MIN_PAST, 2 * len(paths))
+        is_attack = len(paths) == 1 and any(map(is_served, self.earlier))
+        return is_sum(self.route) and self.share >= 0.9 and is_repeated and not is_attack
 
     def as_problem(self, everything: Requests, now_s: float) -> Problem:
         statuses = tuple(str(status) for status, _ in Counter(each.status for each in self.affected).most_common(3))

@@ -46,7 +46,12 @@ class MonitoringOptions(Options):
     """Options that all metrics engines share."""
 
     page: Page = Field(default=Page(), description="Settings of the web console.")
-    checks: tuple[Check, ...] = Field(default=(), max_length=20, description="URLs to watch, also without visitors.")
+    checks: tuple[Check, ...] = Field(
+        default=(),
+        max_length=20,
+        description="URLs that the servers request. Each has `url`, and optionally `status` (by default any 2xx, "
+        "after redirects) and `contains`, a text in the answer.",
+    )
     runbook_url: WebUrl = Field(
         default="",
         description="Where you have published the output of `holdfast runbook --html`; alerts link to it. By default "

@@ -12,7 +12,7 @@ from holdfast.core.contract.kinds import HttpTerms
 from holdfast.core.contract.parts import Effect, File, Package, Part, escape_marks, running_unit
 from holdfast.core.contract.programs import NODE, code_digest, code_digest_file
 from holdfast.core.contract.templates import render
-from holdfast.engines.metrics.prometheus.build import FOLDER, REQUESTS_PORT, TLS
+from holdfast.engines.metrics.prometheus.build import EXPORTER_PORT, FOLDER, REQUESTS_PORT, TLS
 from holdfast.engines.metrics.prometheus.spec import MetricsOptions, server_hosts
 
 UNIT = "prometheus-requests.service"
@@ -31,6 +31,7 @@ def build_judging_parts(context: Context, neighbours: tuple[Neighbour, ...]) -> 
     settings = {
         "address": context.host.address,
         "port": REQUESTS_PORT,
+        "exporter_port": EXPORTER_PORT,
         "tls": TLS,
         "textfile": TEXTFILE,
         "examine_argv": (NODE, "prometheus", "examine"),

@@ -45,6 +45,7 @@ class RequestsSettings:
 
     address: str
     port: int
+    exporter_port: int
     tls: Path
     textfile: Path
     examine_argv: tuple[str, ...]
@@ -138,7 +139,10 @@ class Judge:
         question = Question(onset_age_s, harmed[0].at_s, list_urls(harmed))
         answers, failures = self._ask(self._settings.hosts, question, 2 * EXAMINATION_TIMEOUT_S)
         examined = {host: answer for host, answer in answers.items() if answer}
-        return {traffic.application: find_causes(traffic, examined, sorted(failures)) for traffic in harmed}
+        # If only this service is stopped or blocked, the advice for a lost host would do harm.
+        exporters = {host: (self._settings.hosts[host], self._settings.exporter_port) for host in failures}
+        silent = [host for host in failures if not peers.accepts_connections(exporters[host], CONNECT_TIMEOUT_S)]
+        return {traffic.application: find_causes(traffic, examined, silent) for traffic in harmed}
 
     def _ask(
         self, hosts: Iterable[str], question: Question, timeout_s: float
