@@ -107,6 +107,12 @@ def test_a_scanner_does_not_make_a_quiet_site_look_failing(tmp_path: Path) -> No
     assert traffic.state == "served"
 
 
+def test_a_scanner_does_not_prolong_a_failover(tmp_path: Path) -> None:
+    hits = during([*customers(1, 200, 0.2), *scanner(1, 0, 200)], 100, 125, answering(status=503))
+    (traffic,) = judge(tmp_path, hits, [200])
+    assert traffic.state == "served"
+
+
 def test_a_botnet_that_guesses_passwords_wakes_nobody(tmp_path: Path) -> None:
     luck = random.Random(1)
     guesses = [Hit(900 + step / 10, f"10.5.{luck.randrange(250)}.1", "POST", "/login", 403) for step in range(3000)]

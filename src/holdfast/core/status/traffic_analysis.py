@@ -17,6 +17,7 @@ from statistics import median
 from typing import Any
 
 from holdfast.core.contract.hooks.traffic import (
+    FAILING_COUNT,
     FAILING_SHARE,
     Bucket,
     CheckResults,
@@ -28,7 +29,7 @@ from holdfast.core.contract.hooks.traffic import (
     Trouble,
     merge_buckets,
 )
-from holdfast.core.status.comparison import MIN_COUNT
+from holdfast.core.status.comparison import MIN_COUNT, find_scanners, has_failed
 from holdfast.core.status.problems import find_problems
 
 # The present is the shortest of these periods that has enough requests to judge by.
@@ -82,8 +83,9 @@ def assess_logs(
     judgements = []
     for name in sorted({*names, *failed_checks}):
         buckets = merge_buckets(log["counts"].get(name, {}) for log in logs)
-        traffic = assess_traffic(name, now_s, buckets)
-        problems, is_down = find_problems(list_requests(logs, name), now_s)
+        requests = list_requests(logs, name)
+        traffic = _blame_scanner(assess_traffic(name, now_s, buckets), requests)
+        problems, is_down = find_problems(requests, now_s)
         if expired_s > 0:
             problems = (Problem(Harm.EXPIRED, "", "its certificate has expired", expired_s, True), *problems)
             # A proxy in front of the site may accept the certificate, and its visitors still come.
@@ -101,6 +103,20 @@ def list_requests(logs: Sequence[Log], application: str) -> list[Request]:
         for log in logs
         for fields in log["requests"].get(application, ())
     ]
+
+
+def _blame_scanner(traffic: Traffic, requests: Sequence[Request]) -> Traffic:
+    """Mark the failures as those of one client, if the newest ones are nearly all a scanner's."""
+    scanners = find_scanners(requests)
+    newest = sorted(filter(has_failed, requests), key=lambda request: request.at_s)[-2 * FAILING_COUNT :]
+    addresses = [request.client[0] for request in newest if request.client in scanners]
+    if len(addresses) <= 0.8 * len(newest):
+        return traffic
+    troubles = (
+        replace(trouble, only_client=addresses[-1]) if trouble.outcome is Outcome.FAILED else trouble
+        for trouble in traffic.troubles
+    )
+    return replace(traffic, troubles=tuple(troubles))
 
 
 def _find_stop(buckets: Sequence[Bucket]) -> Iterator[Problem]:
@@ -238,9 +254,7 @@ def _find_only_client(outcome: Outcome, episode: Sequence[Bucket]) -> str:
     affected, requests = _count_group(episode, f"{outcome.name}.client"), _count_group(episode, "client")
     for client, count in affected.most_common(1):
         requests_of_others = requests.total() - requests[client]
-        # A quiet site may have no other clients to compare with. A scanner shows by its many refusals.
-        is_scanner = outcome.is_failure and _count_group(episode, "REFUSED.client")[client] >= requests[client] / 4
-        if count >= 0.95 * affected.total() and (requests_of_others >= 5 or is_scanner):
+        if count >= 0.95 * affected.total() and requests_of_others >= 5:
             return client
     return ""
 
