@@ -21,6 +21,8 @@ from holdfast.config.errors import SpecError
         (r"A='${BASE} $BASE \n \\ it\'s'", r"${BASE} $BASE \n \\ it's"),
         ('A="${BASE}/a $BASE/b"', "é/a é/b"),
         (r'A="\$BASE \${BASE}"', "$BASE ${BASE}"),
+        (r'A="x\\$BASE \\$y \` \a\b\d"', r"x\é \$y ` \a\b\d"),
+        (r"A=C:\new\\x\$BASE", r"C:\new\\x$BASE"),
         ("A=$2y$10$HOME.x$", "$2y$10$HOME.x$"),
         ('A={"key": "value"}', '{"key": "value"}'),
     ],

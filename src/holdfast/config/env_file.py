@@ -15,7 +15,9 @@ MAX_VALUE_BYTES = 120_000
 NAME_HINT = "use letters, digits and _, and no digit at the start"
 _SYNTAX_HINT = "write NAME=VALUE; a value with quotes or several lines goes into quotes of the other kind"
 _LITERAL_HINT = "if the text is meant as it is, put the value in single quotes"
-_DOLLAR = re.compile(r"\\\$|\$\{(?P<braced>[^}]*)\}|\$(?P<bare>\w+)")
+_SPECIAL = re.compile(r"\\(?P<escaped>.)|\$\{(?P<braced>[^}]*)\}|\$(?P<bare>\w+)")
+# What a backslash means before these characters in double quotes. Without quotes, it escapes only $.
+_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", **{char: char for char in "\\\"'$`"}}
 
 
 def read_assignments(text: str) -> dict[str, str]:
@@ -65,14 +67,18 @@ def _read_value(binding: Binding, earlier_values: dict[str, str]) -> str:
     written = binding.original.string.partition("=")[2]
     if written.lstrip().startswith("`"):
         raise ValueError("programs disagree about backticks", _LITERAL_HINT)
-    # Unlike shells, Node and Compose, the parser would halve the backslashes in single quotes.
-    if quoted := re.match(r"[ \t]*'((?:\\.|[^'\\])*)'", written, re.DOTALL):
-        return check_value(quoted[1].replace("\\'", "'"))
+    # The parser's own value would not do: it halves the backslashes in single quotes, unlike shells, Node and
+    # Compose, and no longer shows which backslash in double quotes escapes a $.
+    quoted = re.match(r"""[ \t]*(['"])((?:\\.|[^\\])*?)\1""", written, re.DOTALL)
+    if quoted and quoted[1] == "'":
+        return check_value(quoted[2].replace("\\'", "'"))
 
     def expand(match: re.Match[str]) -> str:
+        if match["escaped"]:
+            return (_ESCAPES if quoted else {"$": "$"}).get(match["escaped"], match[0])
         if match["braced"] is not None and match["braced"] not in earlier_values:
             raise ValueError("${…} must hold the name of a variable above, and nothing else", _LITERAL_HINT)
         # Any other $word is taken as text, because passwords and hashes contain such words.
-        return earlier_values.get(match["braced"] or match["bare"], match[0].removeprefix("\\"))
+        return earlier_values.get(match["braced"] or match["bare"], match[0])
 
-    return check_value(_DOLLAR.sub(expand, binding.value))
+    return check_value(_SPECIAL.sub(expand, quoted[2] if quoted else binding.value))
