@@ -52,6 +52,11 @@ def test_only_what_podman_lacks_is_changed(line: str, adapted: str) -> None:
     assert " ".join(text.split()) == f"# escape=\\ FROM a AS build FROM b {adapted}"
 
 
+def test_a_stage_may_have_the_name_of_its_image() -> None:
+    text = "FROM composer AS composer\nFROM php:8\nCOPY --from=Composer a b\n"
+    assert adapt_dockerfile(text, {}).images == ("composer", "php:8")
+
+
 def test_a_changed_script_changes_a_line_that_podman_compares() -> None:
     first, second = (adapt_dockerfile(f"FROM a\nRUN <<E\n{script}\nE\n", {}).text for script in ("one", "two"))
     assert first.partition("RUN")[0] != second.partition("RUN")[0]

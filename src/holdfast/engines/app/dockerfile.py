@@ -30,12 +30,13 @@ class Dockerfile:
 def adapt_dockerfile(text: str, build_args: Mapping[str, str]) -> Dockerfile:
     """Return the adapted Dockerfile. Raises ValueError, with the line, for one that Docker would refuse too."""
     tree = parse_dockerfile_ast(text)
-    stages = {each.args[2].lower() for each in tree.instructions if each.name == "FROM" and len(each.args) == 3}
-    lines, images = [f"# escape={tree.escape_token}\n"], list[str]()
+    lines, images, stages = [f"# escape={tree.escape_token}\n"], list[str](), set[str]()
     for instruction, variables in _with_arguments(tree, build_args):
-        lines += (*_cache_key_lines(instruction, variables), *_adapt_instruction(instruction, stages))
         names = (_expand(origin, variables) for origin in _list_origins(instruction))
         images += (name for name in names if name.lower() not in {*stages, "scratch"} and not name.isdigit())
+        # In `FROM composer AS composer`, the first name is still that of an image.
+        stages.update(map(str.lower, instruction.args[2:3] if instruction.name == "FROM" else ()))
+        lines += (*_cache_key_lines(instruction, variables), *_adapt_instruction(instruction, stages))
     mounts = (mount for instruction in tree.instructions for mount in _list_mounts(instruction))
     paths = (mount.get("source", mount.get("src")) for mount in mounts if "from" not in mount)
     return Dockerfile("".join(lines), tuple(dict.fromkeys(images)), tuple(filter(None, paths)))
