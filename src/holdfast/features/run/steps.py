@@ -66,12 +66,14 @@ async def run_as_application(cluster: Cluster, component: str, command: tuple[st
 
 
 def print_lines(lines: Sequence[str]) -> None:
-    """Print the output of a command on a server.
-
-    If stdout is a terminal, control characters are removed, because the output may quote an attacker's text.
-    """
+    """Print the output of a command on a server."""
     for line in lines:
-        show_plain(strip_control_chars(_ANSI_COLOUR.sub("", line)) if sys.stdout.isatty() else line)
+        show_plain(make_plain(line) if sys.stdout.isatty() else line)
+
+
+def make_plain(output: str) -> str:
+    """Return output without colours and control characters, for a terminal. It may quote an attacker's text."""
+    return strip_control_chars(_ANSI_COLOUR.sub("", output))
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,13 +13,12 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from typing import TextIO
 
-from holdfast.cli.terminal import strip_control_chars
+from holdfast.features.run.steps import make_plain
 from holdfast.ssh.client import RemoteProcess
 
 # Programs may draw on the screen. The other escape sequences reach the clipboard, the title or the keys, and the
 # output may quote an attacker's text.
 _UNSAFE_SEQUENCE = re.compile(r"\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b(?![\[()=>78DEM])|[\x80-\x9f]")
-_COLOUR = re.compile(r"\x1b\[[\d;]*m")
 
 
 def is_interactive() -> bool:
@@ -86,7 +85,7 @@ async def _print_output(chunks: AsyncIterator[bytes], stream: TextIO, has_termin
             text = held_back + decoder.decode(chunk)
             # Only the next character shows which kind of sequence an escape begins.
             text, held_back = (text[:-1], "\x1b") if text.endswith("\x1b") else (text, "")
-            text = _UNSAFE_SEQUENCE.sub("", text) if has_terminal else strip_control_chars(_COLOUR.sub("", text))
+            text = _UNSAFE_SEQUENCE.sub("", text) if has_terminal else make_plain(text)
             data = text.encode(stream.encoding, "replace")
         # A slow reader, such as a pager, must not stop the session's heartbeat.
         await asyncio.to_thread(_write_all, stream.fileno(), data)
