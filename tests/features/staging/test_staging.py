@@ -74,6 +74,17 @@ def test_a_copy_has_no_secret_of_production_and_no_way_to_its_data(engine: str) 
     assert not [path for path in files if "cron" in path]
 
 
+@pytest.mark.parametrize(("domain", "verdict"), [("staging.example.org", "accept"), ("", "counter reject")])
+def test_a_copy_has_productions_form_of_urls_and_a_rehearsal_no_internet(domain: str, verdict: str) -> None:
+    spec = spec_of(FILE.replace("ENGINE", "postgres").replace("php: .,", "php: ., database_scheme: postgres,"))
+    design = make_design(replace(spec, stagings={"app": Staging(domain, "b")}))
+    parts = (*design.parts[COPY], *design.parts[Member("firewall", "b")])
+    text = "".join(part.content for part in parts if isinstance(part, File))
+    assert 'DATABASE_URL="postgres://' in text
+    for user, last_rule in (("app", "accept"), ("app-staging_app", verdict)):
+        assert text.partition(f"chain of-{user} {{")[2].partition("\n    }")[0].endswith(f"\n        {last_rule}")
+
+
 @ENGINES
 def test_production_is_at_most_reloaded_for_a_copy(engine: str) -> None:
     before, after = designs(engine)

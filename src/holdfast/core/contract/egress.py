@@ -15,6 +15,7 @@ class UntrustedUser:
     - ``ids``: the first and last of a range of additional UIDs that run the same code, as in a container.
     - ``layer``: the layer that the code belongs to.
     - ``blocked_ports``: TCP ports that it may not reach anywhere, not even outside the cluster.
+    - ``is_isolated``: whether it may reach nothing but the member's ports and its allowed services.
     - ``local_ports``: further ports of the cluster that it may reach on this host's loopback address.
     """
 
@@ -24,6 +25,7 @@ class UntrustedUser:
     layer: str = ""
     blocked_ports: tuple[int, ...] = ()
     local_ports: tuple[int, ...] = ()
+    is_isolated: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,6 +134,7 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
         workers={"database": database} if _has_database(spec, production) else {},
         database=NO_DATABASE,
         database_tls=production_options.database_tls,
+        database_scheme=production_options.database_scheme,
         # The copy gets the same variables, but no pooler: its database never changes the leader.
         database_pooling=production_options.database_pooling,
         cache=NO_CACHE,
@@ -165,8 +166,10 @@ def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
         offers=(Offer(terms, names.port, unauthenticated=True),) if domain else (),
         needs=(*declaration.needs, Need("sql", AppOptions.of(production).database, optional=True, connects=False)),
         ports=(names.database_port,) if domain else (names.port, names.database_port),
+        # A rehearsal runs unattended, and the code or its data may have keys to a live database or service elsewhere.
         untrusted_users=tuple(
-            replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted_users
+            replace(entry, user=_without_fixed_uid(entry.user), is_isolated=not domain)
+            for entry in declaration.untrusted_users
         ),
     )
 
