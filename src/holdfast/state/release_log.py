@@ -17,7 +17,6 @@ class ReleaseRecord:
     """An attempt to put a release live.
 
     - ``action``: "undo" is the automatic return after a failed release or rollback.
-    - ``rejection``: why the release was taken back, if its run itself did not fail.
     - ``old_code_failure``: how the previous release failed after this one's migration.
     """
 
@@ -25,7 +24,6 @@ class ReleaseRecord:
     name: str
     action: Literal["release", "rollback", "undo"]
     commit: Commit | None = None
-    rejection: str = ""
     old_code_failure: str = ""
 
 
@@ -59,14 +57,10 @@ def find_commit(log: Sequence[LoggedRelease], name: str) -> Commit | None:
     return next((entry.record.commit for entry in reversed(log) if entry.record.name == name), None)
 
 
-def amend_release(file: Path, application: str, rejection: str = "", old_code_failure: str = "") -> None:
-    """Add findings to an application's latest release or rollback; see `ReleaseRecord`."""
+def record_old_code_failure(file: Path, application: str, text: str) -> None:
+    """Add a finding to an application's latest release; see `ReleaseRecord`."""
     latest = read_release_log(file, application)[-1]
-    amended = replace(
-        latest.record,
-        rejection=rejection or latest.record.rejection,
-        old_code_failure=old_code_failure or latest.record.old_code_failure,
-    )
+    amended = replace(latest.record, old_code_failure=text)
     run_records = [amended if record == latest.record else record for record in _records_of(latest.run)]
     path = Path(latest.run.folder, "run.json")
     records.write(path.resolve(), read_json(path) | {RELEASES_KEY: run_records})
@@ -82,7 +76,7 @@ def _records_of(run: RunSummary) -> tuple[ReleaseRecord, ...]:
 
 
 def _describe_outcome(run: RunSummary, record: ReleaseRecord, is_undone: bool) -> str:
-    result = f"failed: {record.rejection}" if record.rejection else run.result.partition("\n")[0]
+    result = run.result.partition("\n")[0]
     if is_undone:
         return f"rolled back: {result.removeprefix('failed: ')}"
     if result == "done":

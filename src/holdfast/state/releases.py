@@ -168,6 +168,11 @@ class Releases:
         fields = _read_record(release_file(self.folder, layer)).get(_ROLLOUT_KEY)
         return Rollout(**fields) if fields else None
 
+    def is_undoing(self, layer: str) -> bool:
+        """Return whether an unfinished rollout has left the history, although hosts may still run its release."""
+        rollout = self.unfinished_rollout(layer)
+        return bool(rollout and rollout.release not in self.history(layer)[-1:])
+
     def pieces(self, layer: str) -> frozenset[str]:
         """Return the pieces in the store that belong to the releases of a layer."""
         stored = self.stored_digests()

@@ -8,7 +8,7 @@ import pytest
 from holdfast.common.errors import Exit
 from holdfast.core.contract.probes import Output
 from holdfast.state.git import read_commit
-from holdfast.state.release_log import amend_release
+from holdfast.state.release_log import record_old_code_failure
 from tests.support.cli import Desk, Settled, a_shop, interrupt, released
 
 pytestmark = pytest.mark.slow
@@ -97,7 +97,7 @@ def test_an_unknown_release_is_refused_with_the_choices(desk):
 
 
 def test_a_rollback_across_a_breaking_migration_warns(desk):
-    amend_release(desk.folder / "cluster.yaml", "app", old_code_failure="/save/ answers 500")
+    record_old_code_failure(desk.folder / "cluster.yaml", "app", "/save/ answers 500")
     desk.paint("fourth")
     desk.holdfast("release", "-y")
     assert "/save/ answers 500" in desk.holdfast("release", "list")[1]

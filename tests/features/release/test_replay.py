@@ -11,13 +11,16 @@ from holdfast.core.contract.hooks.traffic import Harm, Request
 from holdfast.core.contract.probes import Call
 from holdfast.core.fleet import Fleet
 from holdfast.core.status.traffic import run_collectors
+from holdfast.features.release import replayer
 from holdfast.features.release.replay import (
     MAX_PAGES,
     choose_pages,
     complete_from_log,
+    describe_removed_pages,
     find_worse_pages,
     is_still_worse,
 )
+from holdfast.features.release.replayer import ROUNDS, Replayer
 from holdfast.features.release.service.replay import Answer, collect
 from holdfast.ssh.local import LocalWire
 
@@ -60,6 +63,7 @@ def harms(new, old):
     [
         (Answer(500, 0.02), GOOD, Harm.FAILS),
         (Answer(0, 5), GOOD, Harm.FAILS),
+        (Answer(400, 0.02), GOOD, Harm.FAILS),
         (Answer(302, 0.02, is_loop=True), GOOD, Harm.LOOPS),
         (Answer(200, 0.2), GOOD, Harm.SLOW),
         (Answer(200, 0.1), GOOD, None),
@@ -73,9 +77,23 @@ def test_one_page(new, old, harm):
     assert harms({"/page": new}, {"/page": old}).get("GET /page") is harm
 
 
+def test_one_removed_page_is_only_reported_even_if_it_is_still_linked():
+    old = {HOME: replace(GOOD, links=[f"{HOME}a", f"{HOME}old"]), f"{HOME}a": GOOD}
+    old |= dict.fromkeys((f"{HOME}old", f"{HOME}a/"), replace(GOOD, target=f"{HOME}a"))
+    new = dict.fromkeys(old, GONE) | {HOME: old[HOME]}
+    assert find_worse_pages(new, old, HOME) == {}
+    assert describe_removed_pages(new, old) == "warning: no longer there: /a (but / still links to it)"
+
+
+@pytest.mark.parametrize(("link_count", "lost_count", "found"), [(1, 2, 0), (2, 2, 2), (1, 3, 1), (0, 3, 0)])
+def test_several_pages_have_vanished_if_they_are_still_linked(link_count, lost_count, found):
+    paths = [f"/product/{number}" for number in range(lost_count)]
+    home = {"/": replace(GOOD, links=[f"shop.test{path}" for path in paths[:link_count]])}
+    assert len(harms(home | dict.fromkeys(paths, GONE), home | dict.fromkeys(paths, GOOD))) == found
+
+
 def test_a_page_has_vanished_if_it_cannot_have_been_removed_on_purpose():
     linking = replace(GOOD, links=["shop.test/a"])
-    assert harms({"/": linking, "/a": GONE}, {"/": linking, "/a": GOOD}) == {"GET /a": Harm.VANISHED}
     assert harms({"/": linking, "/a": GONE}, {"/": linking, "/a": GONE}) == {}
     assert harms({"/": GONE}, {"/": GOOD}) == {"GET /": Harm.VANISHED}
     assert harms({"/": linking, "/a": Answer(410, 0)}, {"/": linking, "/a": GOOD}) == {}
@@ -84,7 +102,10 @@ def test_a_page_has_vanished_if_it_cannot_have_been_removed_on_purpose():
         assert len(harms({"/": GOOD} | dict.fromkeys(paths, GONE), dict.fromkeys(("/", *paths), GOOD))) == count
 
 
-@pytest.mark.parametrize(("old_style", "new_style", "count"), [(GOOD, GOOD, 0), (GOOD, GONE, 1), (GONE, GONE, 0)])
+@pytest.mark.parametrize(
+    ("old_style", "new_style", "count"),
+    [(GOOD, GOOD, 0), (GONE, GONE, 0), *((GOOD, Answer(status, 0), 1) for status in (403, 404, 500))],
+)
 def test_a_style_with_a_new_name_must_be_there_if_the_old_one_was(old_style, new_style, count):
     old = {"/": replace(GOOD, assets=["shop.test/static/1.css"]), "/static/1.css": old_style}
     new = {"/": replace(GOOD, assets=["shop.test/static/2.css"]), "/static/1.css": GONE, "/static/2.css": new_style}
@@ -97,6 +118,41 @@ def test_a_page_is_cleared_by_one_good_answer_or_by_the_old_release_doing_the_sa
         assert is_still_worse(harm, bad, None, GOOD)
         assert not is_still_worse(harm, GOOD, GOOD, GOOD)
         assert not is_still_worse(harm, bad, bad, GOOD)
+
+
+@pytest.mark.parametrize(
+    ("before", "target"),
+    [(["1.css", "lost.js"], ""), ([], ""), (["1.css"], "shop.test/create")],
+    ids=["no time to fetch it", "a page from the log", "a new redirect"],
+)
+def test_an_asset_that_may_always_have_been_missing_blocks_nothing(before, target):
+    def page(*names, target=""):
+        return replace(GOOD, assets=[f"shop.test/static/{name}" for name in names], target=target)
+
+    both = {"/": page("1.css"), "/static/1.css": GOOD}
+    new = both | {"/a": page("1.css", "lost.js", target=target), "/static/lost.js": GONE}
+    assert harms(new, both | {"/a": page(*before)}) == {}
+
+
+def test_a_finding_has_no_query():
+    old = {"/": replace(GOOD, assets=["shop.test/a.js?key=1"]), "/a.js?key=1": GOOD}
+    assert harms(old | {"/a.js?key=1": GONE}, old) == {"GET /a.js": Harm.VANISHED}
+
+
+@pytest.mark.parametrize(
+    ("bad", "is_refused"), [(Answer(500, 0), True), (Answer(503, 0), False), (Answer(200, 1), False)]
+)
+def test_a_page_may_be_slow_or_unavailable_while_it_warms_up(bad, is_refused, monkeypatch):
+    async def replay(*_, **__):
+        return {HOME: next(answers, GOOD)}
+
+    monkeypatch.setattr(replayer, "ROUND_PAUSE_S", 0)
+    monkeypatch.setattr(Replayer, "replay", replay)
+    suspects = find_worse_pages({HOME: bad}, {HOME: GOOD}, HOME)
+    for warm_up_s, expected in ((600, is_refused), (0, True)):
+        answers = iter([bad] * 2 * ROUNDS)
+        monkeypatch.setattr(replayer, "WARM_UP_S", warm_up_s)
+        assert bool(asyncio.run(Replayer(HOME, {}).confirm(None, suspects, "a", "", {HOME: GOOD}))) is expected
 
 
 class Site(BaseHTTPRequestHandler):
@@ -113,12 +169,13 @@ class Site(BaseHTTPRequestHandler):
         location = dict(self.REDIRECTS).get(self.path)
         if self.path == "/app/greet" and not self.headers["Cookie"]:
             location = self.path
-        self.send_response(302 if location else 200)
+        has_headers = all(self.headers[name] for name in ("X-Forwarded-For", "X-Real-IP", "X-Request-ID"))
+        self.send_response(302 if location else 200 if has_headers else 500)
         self.send_header("Location", location or "")
         self.send_header("Set-Cookie", "seen=1; Path=/")
         self.send_header("Content-Type", "text/html")
         self.end_headers()
-        self.wfile.write(self.PAGE if self.path == "/app/" else b"")
+        self.wfile.write(self.PAGE if self.path in ("/app/", "/app/lost.css") else b"")
 
     def log_message(self, *_):
         pass
@@ -130,16 +187,16 @@ def test_the_replay_stays_within_the_application():
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         site = {"address": "127.0.0.1", "port": server.server_port, "domains": [], "prefix": "/app"}
         try:
-            pages = [f"shop.test/app/{name}" for name in ("", "ping", "away", "greet")]
+            pages = [f"shop.test/app/{name}" for name in ("", "ping", "away", "greet", "lost.css")]
             answers = collect(pages, 60, other_prefixes=["/app/blog"], **site)["answers"]
         finally:
             server.shutdown()
     assert (answers[pages[0]]["links"], answers[pages[0]]["assets"]) == ([pages[2]], ["shop.test/app/main.js?v=1"])
     outcomes = [(answers[page]["status"], answers[page]["is_loop"]) for page in pages]
-    assert outcomes == [(200, False), (302, True), (302, False), (200, False)]
+    assert outcomes == [(200, False), (302, True), (302, False), (200, False), (404, False)]
     assert {host for host, _, _ in server.seen} == {"shop.test"}
     paths = {path.removeprefix("/app/") for _, path, _ in server.seen}
-    assert paths == {"", "main.js?v=1", "ping", "pong", "away", "greet"}
+    assert paths == {"", "main.js?v=1", "ping", "pong", "away", "greet", "lost.css"}
     assert {path for _, path, cookie in server.seen if cookie} == {"/app/ping", "/app/pong", "/app/greet"}
     assert collect(pages[:1], 60, other_prefixes=[], **site)["answers"][pages[0]]["status"] == 0
 

@@ -1,9 +1,11 @@
 """The command `release` with its judgement, before servers made of dicts that answer replays and have a log."""
 
+import asyncio
 import time
+from contextlib import nullcontext
 from dataclasses import asdict, astuple, dataclass, field
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -11,11 +13,14 @@ from holdfast.common.errors import Exit
 from holdfast.config.load import load
 from holdfast.core.apply import gate
 from holdfast.core.contract.hooks.traffic import Request
-from holdfast.core.contract.probes import Output
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.probes import Output, Reading, State
 from holdfast.core.design.design import make_design
+from holdfast.core.errors import RejectedError
 from holdfast.features.release import replayer, trial
 from holdfast.features.release.service.replay import Answer
-from holdfast.state.releases import Releases
+from holdfast.state.release_log import record_old_code_failure
+from holdfast.state.releases import Releases, Rollout
 from tests.support.cli import Desk, Settled
 from tests.support.fake_machine import Data
 
@@ -38,6 +43,7 @@ class World:
     old: str = ""
     broken: set[tuple[str, str]] = field(default_factory=set)
     has_visitors: bool = False
+    absent: str = "staging.json"
     servers: dict[str, "Server"] = field(default_factory=dict)
 
     def status(self, server: "Server", page: str) -> int:
@@ -63,7 +69,7 @@ class Server(Settled):
         if part["kind"] == "once" and self.world.old:
             is_done = any(part["key"][-12:] in each for other in self.world.servers.values() for each in other.done)
             return {"state": "same" if is_done or part["key"].endswith(self.world.old[:12]) else "absent"}
-        if part["key"].endswith("staging.json") and part["key"] not in self.done:
+        if part["key"].endswith(self.world.absent) and part["key"] not in self.done:
             return {"state": "absent"}
         return super()._state(part)
 
@@ -171,9 +177,11 @@ def test_a_faulty_release_stays_if_the_old_code_fails_too(shop):
     assert (code, len(desk.line()), "it is live all the same" in said) == (Exit.ERROR, 2, True)
 
 
-def interrupt(desk: Desk, at: str) -> None:
+def interrupt(desk: Desk, at: str, after: int = 0) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(f"holdfast.{at}", Mock(side_effect=KeyboardInterrupt))
+        patch.setattr(
+            f"holdfast.{at}", (AsyncMock if after else Mock)(side_effect=[None] * after + [KeyboardInterrupt])
+        )
         assert desk.holdfast("release", "-y")[0] == Exit.INTERRUPTED
 
 
@@ -203,11 +211,85 @@ def test_an_interrupted_undo_does_not_leave_the_bad_release(shop):
     assert (desk.holdfast("release", "-y")[0], is_old_everywhere(desk, world)) == (Exit.ERROR, True)
 
 
+def test_an_interrupted_release_is_no_measure_for_the_next_one(shop):
+    desk, world = shop
+    world.broken = {("new", PAGE)}
+    interrupt(desk, "features.release.trial.ReleaseTrial.before_use")
+    (desk.folder / "site/page").write_text("as bad")
+    assert (desk.holdfast("release", "-y")[0], is_old_everywhere(desk, world)) == (Exit.ERROR, True)
+
+
+@pytest.mark.parametrize("words", [("release", "rollback"), ("release",)])
+def test_going_back_leaves_no_server_drained_that_was_never_changed(shop, words):
+    desk, world = shop
+    world.broken = {("old", PAGE)}
+    interrupt(desk, "core.apply.converge.wait_until_idle", after=1)
+    assert world.drained() == {"b"}
+    (desk.folder / "site/page").write_text("old")
+    assert (desk.holdfast(*words, "-y")[0], is_old_everywhere(desk, world)) == (Exit.OK, True)
+    assert [each.split()[1] for each in world.servers["a"].done if "edge-drain " in each][-3:] == [
+        "back",
+        "out",
+        "back",
+    ]
+
+
+@pytest.mark.parametrize(("words", "code"), [(("release", "rollback"), Exit.OK), (("release",), Exit.ERROR)])
+def test_an_interrupted_undo_ends_at_the_release_that_it_was_going_back_to(shop, words, code):
+    desk, world = shop
+    world.broken = {("new", PAGE)}
+    interrupt(desk, "features.release.steps.print_error")
+    record_old_code_failure(desk.folder / "cluster.yaml", "app", "it has a fault too")
+    Releases.beside(desk.folder / "cluster.yaml").set_history("app", (world.old,), is_undo=True)
+    assert (desk.holdfast(*words, "-y")[0], is_old_everywhere(desk, world)) == (code, True)
+
+
 def test_a_good_release_is_finished_after_an_interruption(shop):
     desk, world = shop
     interrupt(desk, "features.release.trial.ReleaseTrial.before_use")
     assert world.drained() == {"a"}
     assert (desk.holdfast("release", "-y")[0], world.drained(), len(desk.line())) == (Exit.OK, set(), 2)
+
+
+@pytest.mark.parametrize("status", [200, 500])
+def test_a_single_instance_is_judged_where_it_has_started(status, monkeypatch):
+    members, asked = [Member("app", name) for name in "abc"], []
+    holder = {"host": "a", "is_new": False, "is_up": True}
+
+    async def observe(_ctx, watched):
+        role_by_host = {holder["host"]: "instance"} if holder["is_up"] else {}
+        return {each: Reading(State.OK, role=role_by_host.get(each.host, "standby")) for each in watched}
+
+    async def wait_for(ctx, watched):
+        holder["is_up"] = True
+        return await observe(ctx, watched)
+
+    async def replay(_self, _ctx, host, pages, *_, **__):
+        asked.append(host)
+        is_listening = holder["is_up"] and host == holder["host"]
+        return dict.fromkeys(pages, Answer((status if holder["is_new"] else 200) if is_listening else 0, 0.01))
+
+    async def roll_out():
+        await judge.begin(ctx)
+        for member in reversed(members):
+            await judge.before_change(ctx, member)
+            if member.host == "a":
+                holder.update(host="c", is_new=True, is_up=False)
+            await judge.before_use(ctx, member)
+            await judge.in_use(ctx, member)
+
+    for name, stand_in in (("observe_members", observe), ("wait_for", wait_for), ("describe_findings", AsyncMock())):
+        monkeypatch.setattr(trial, name, stand_in)
+    monkeypatch.setattr(trial.RequestLog, "read", AsyncMock())
+    monkeypatch.setattr(replayer.Replayer, "replay", replay)
+    monkeypatch.setattr(replayer, "ROUND_PAUSE_S", 0)
+    ctx = Mock(reachable_members=lambda _: members)
+    ctx.design.parts = dict.fromkeys(members, ())
+    ctx.design.components = {"app": Mock(leading=Mock(roles=("instance",)))}
+    judge = trial.ReleaseTrial("app", Mock(), replayer.Replayer(PAGE, {}), Rollout("new", 0), Mock())
+    with pytest.raises(RejectedError, match="GET /cart fails") if status == 500 else nullcontext():
+        asyncio.run(roll_out())
+    assert (asked[0], set(asked[1:])) == ("a", {"c"})
 
 
 @pytest.mark.parametrize("shop", ["a"], indirect=True)
@@ -220,6 +302,10 @@ def test_a_rehearsal_leaves_production_and_removes_its_copy(shop, monkeypatch):
     world.servers["a"].done.clear()
     (desk.folder / "site/page").write_text("rehearsed")
     before = make_design(load(desk.folder / "cluster.yaml"))
+    world.absent = "nginx.conf"
+    assert "other changes to make first" in desk.holdfast("release", "--rehearse", "-y")[2]
+    assert world.servers["a"].done == []
+    world.absent = "staging.json"
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("holdfast.features.staging.rehearsal.choose_pages", Mock(side_effect=KeyboardInterrupt))
         assert "run holdfast release --rehearse again" in desk.holdfast("release", "--rehearse", "-y")[2]

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from holdfast.core.contract.hooks.traffic import Request
-from holdfast.features.release.visitors import needs_more_requests, split_by_release
+from holdfast.features.release.visitors import RequestLog, needs_more_requests, split_by_release
 
 VISIT = Request(100, "GET", "shop.test", "/", 200, 0.02, ("192.0.2.1", "browser"), "a")
 
@@ -13,8 +13,12 @@ VISIT = Request(100, "GET", "shop.test", "/", 200, 0.02, ("192.0.2.1", "browser"
 def test_a_request_without_a_server_counts_for_the_new_release_only_if_that_is_new():
     crash, old_crash = (replace(VISIT, path=path, status=502, server="") for path in ("/new", "/old"))
     second_try = replace(VISIT, server="b", is_second_try=True)
-    requests = [replace(old_crash, at_s=1), replace(VISIT, at_s=1), replace(VISIT, server=""), old_crash, crash]
-    new, old = split_by_release([*requests, VISIT, second_try], {"a"}, {"b"}, since_s=50)
+    log = RequestLog("app", since_s=10)
+    log.earlier = [replace(old_crash, at_s=1)]
+    # The restart of an only server makes requests fail too, before the watch begins.
+    log.later = [replace(each, at_s=20) for each in (VISIT, crash)]
+    log.later += [replace(VISIT, server=""), old_crash, crash, VISIT, second_try]
+    new, old = split_by_release(log, {"a"}, {"b"}, since_s=50)
     assert ([each.status for each in new], old) == ([502, 200, 404], [second_try])
 
 

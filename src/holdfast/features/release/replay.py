@@ -8,7 +8,7 @@ from posixpath import dirname
 
 from holdfast.common.grouping import group_by_key
 from holdfast.core.contract.hooks.traffic import Harm, Request, generalize_path, is_asset
-from holdfast.core.status.comparison import NOT_FOUND, Regression, is_mass_loss, slowdown_limit_s
+from holdfast.core.status.comparison import MIN_COUNT, NOT_FOUND, Regression, is_mass_loss, slowdown_limit_s
 from holdfast.features.release.service.replay import NO_ANSWER, REQUEST_TIMEOUT_S, Answer
 
 # The answers of one release, by page.
@@ -22,7 +22,7 @@ _ACTION = re.compile(
     r"(?<![a-z])(activate|cancel|confirm|cron|delete|invite|log-?out|purge|remove|sign-?out|unsubscribe|verify)(?![a-z])",
     re.IGNORECASE,
 )
-_LOST_STATUSES = (400, 401, 403, NOT_FOUND)
+_LOST_STATUSES = (401, 403, NOT_FOUND)
 
 
 def choose_pages(requests: Sequence[Request], home: str) -> list[str]:
@@ -84,7 +84,8 @@ def find_worse_pages(new: Answers, old: Answers, home: str) -> dict[str, Regress
 
 
 def _find_harm(new: Answer, old: Answer) -> Harm | None:
-    if new.has_failed:
+    # A request without any input cannot have become a bad one. Some applications report failed queries that way.
+    if new.has_failed or new.status == 400:
         return Harm.FAILS
     if new.is_loop:
         return Harm.LOOPS
@@ -92,35 +93,67 @@ def _find_harm(new: Answer, old: Answer) -> Harm | None:
 
 
 def _find_vanished(new: Answers, old: Answers, home: str) -> Iterator[tuple[str, Regression]]:
-    """Yield the pages that cannot have been removed on purpose."""
-    referrers = {target: page for page, answer in new.items() for target in (*answer.links, *answer.assets)}
-    served_pages = [page for page in old if old[page].is_served and page in new and not is_asset(page)]
+    """Yield the pages that cannot have been removed on purpose. One page can, even if a link to it was forgotten."""
+    referrers, served_pages = _find_referrers(new), _list_served_pages(new, old)
     lost_pages = [page for page in served_pages if new[page].status in _LOST_STATUSES]
     lost_count, total = (
         len({generalize_path(_path_of(page)) for page in each}) for each in (lost_pages, served_pages)
     )
-    # An asset's name often changes with its content. Its folder shows whether such files used to be found.
-    old_assets = {asset for answer in old.values() for asset in answer.assets if asset in old}
-    by_folder = group_by_key((_top_folder(asset), old[asset].is_served) for asset in old_assets)
-    new_assets = {asset for answer in new.values() for asset in answer.assets}
+    missing_pages = [page for page in lost_pages if new[page].status == NOT_FOUND]
+    linked_pages = [page for page in missing_pages if page in referrers]
+    is_section_missing = len(linked_pages) > 1 or len(missing_pages) >= MIN_COUNT
+    new_assets, added_assets = _collect_assets(new), set(_find_added_assets(new, old))
     for page, answer in new.items():
-        is_renamed_asset = page in new_assets and all(by_folder.get(_top_folder(page), [False]))
-        was_served = old[page].is_served if page in old else is_renamed_asset
-        if answer.status == NOT_FOUND and was_served and page in referrers:
-            reason = f"but {_path_of(referrers[page])} refers to it"
-        elif answer.status == NOT_FOUND and was_served and page == home:
-            reason = "and is the home page"
+        was_served = old[page].is_served if page in old else page in added_assets
+        if not was_served or not (answer.status in _LOST_STATUSES or answer.has_failed):
+            continue
+        if page in new_assets or (is_asset(page) and page in referrers and answer.status == NOT_FOUND):
+            reason = f"{_path_of(referrers[page])} needs it, and does not get it"
+        elif page == home and answer.status == NOT_FOUND:
+            reason = "it answers 404, and is the home page"
+        elif page in linked_pages and is_section_missing:
+            reason = f"it is one of {len(missing_pages)} missing pages, and {_path_of(referrers[page])} links to it"
         elif page in lost_pages and is_mass_loss(lost_count, total):
-            reason = f"like {lost_count} of {total} paths"
+            reason = f"it answers {answer.status}, like {lost_count} of {total} paths"
         else:
             continue
-        yield page, Regression(_route_of(page), Harm.VANISHED, f"it answers {answer.status}, {reason}")
+        yield page, Regression(_route_of(page), Harm.VANISHED, reason)
 
 
-def list_removed_paths(new: Answers, old: Answers) -> list[str]:
-    """Return the paths of all pages that only the old release has."""
-    served_pages = (page for page in old if old[page].is_served and not is_asset(page))
-    return sorted({_path_of(page) for page in served_pages if page in new and new[page].status in (NOT_FOUND, 410)})
+def _find_added_assets(new: Answers, old: Answers) -> Iterator[str]:
+    """Yield the assets that known pages have gained, as by a new name, from folders whose files used to be found."""
+    old_assets = _collect_assets(old)
+    by_folder = group_by_key((_top_folder(asset), old[asset].is_served) for asset in old_assets if asset in old)
+    # Any other page may have lacked an asset all along: one from the log, or the new target of a redirect.
+    pages = (page for page in new if page in old and old[page].assets and old[page].target == new[page].target)
+    for asset in {asset for page in pages for asset in new[page].assets} - old_assets:
+        if all(by_folder.get(_top_folder(asset), [False])):
+            yield asset
+
+
+def _collect_assets(answers: Answers) -> set[str]:
+    return {asset for answer in answers.values() for asset in answer.assets}
+
+
+def describe_removed_pages(new: Answers, old: Answers) -> str:
+    """Name the pages that only the old release has, and the links to them that are left; "" if there are none."""
+    referrers = _find_referrers(new)
+    phrases = [
+        _path_of(page) + (f" (but {_path_of(referrers[page])} still links to it)" if page in referrers else "")
+        for page in _list_served_pages(new, old)
+        if new[page].status in (NOT_FOUND, 410)
+    ]
+    return f"warning: no longer there: {', '.join(phrases)}" if phrases else ""
+
+
+def _find_referrers(answers: Answers) -> dict[str, str]:
+    return {target: page for page, answer in answers.items() for target in (*answer.links, *answer.assets)}
+
+
+def _list_served_pages(new: Answers, old: Answers) -> list[str]:
+    """Return the old release's pages that both were asked for. A redirect is only another name of a page."""
+    pages = (page for page in old if page in new and not is_asset(page))
+    return [page for page in pages if old[page].is_served and not old[page].target]
 
 
 def is_still_worse(harm: Harm, new: Answer, old: Answer | None, first: Answer | None) -> bool:
@@ -149,7 +182,8 @@ def _page_of(request: Request) -> str:
 
 
 def _path_of(page: str) -> str:
-    return "/" + page.partition("/")[2]
+    # An asset's query may be a signature, and findings go to the history and the alert receivers.
+    return "/" + page.partition("/")[2].partition("?")[0]
 
 
 def _route_of(page: str) -> str:
@@ -157,4 +191,4 @@ def _route_of(page: str) -> str:
 
 
 def _top_folder(page: str) -> str:
-    return dirname(_path_of(page).partition("?")[0]).split("/")[1]
+    return dirname(_path_of(page)).split("/")[1]

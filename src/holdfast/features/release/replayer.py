@@ -28,7 +28,7 @@ OLD_LIMIT_S, NEW_LIMIT_S = 2.0, 6.0
 # If two releases are alike, one of them fails while the other works in at most one round of four. Seven such
 # rounds in a row come by chance once in 16,000 times.
 ROUNDS, ROUND_PAUSE_S = 7, 0.4
-# A slow page gets this long to fill the caches of all processes. No page gets longer than MAX_CONFIRM_S.
+# A page that is slow or unavailable (503) gets this long to fill the caches of all processes.
 WARM_UP_S, MAX_CONFIRM_S = 15.0, 120.0
 _MAX_SHOWN_ROUTES, _MAX_SHOWN_ERRORS, _SEARCHED_LINES = 8, 3, 1000
 
@@ -53,12 +53,7 @@ class Replayer:
         terms, port = applications[component]
         paths = {other.path for other, _ in applications.values() if _may_share_domain(other, terms)}
         other_prefixes = sorted(path for path in paths if path.startswith(f"{terms.path}/"))
-        options = {
-            "port": port,
-            "domains": terms.domains,
-            "prefix": terms.path,
-            "other_prefixes": other_prefixes,
-        }
+        options = {"port": port, "domains": terms.domains, "prefix": terms.path, "other_prefixes": other_prefixes}
         return cls(f"{terms.health_host}{terms.path}/", options)
 
     def on_port(self, port: int) -> "Replayer":
@@ -88,13 +83,8 @@ class Replayer:
         """
         remaining, counts, started_s = dict(suspects), dict.fromkeys(suspects, 0), time.monotonic()
         fastest: dict[str, Answer] = {}
-        while remaining and (elapsed_s := time.monotonic() - started_s) < MAX_CONFIRM_S:
-            if confirmed := [
-                suspect
-                for page, suspect in remaining.items()
-                if counts[page] >= ROUNDS and (suspect.harm is not Harm.SLOW or elapsed_s >= WARM_UP_S)
-            ]:
-                return confirmed
+        confirmed: list[Regression] = []
+        while remaining and not confirmed and time.monotonic() - started_s < MAX_CONFIRM_S:
             await asyncio.sleep(ROUND_PAUSE_S)
             answers = await self.replay(ctx, host, list(remaining), OLD_LIMIT_S, asset_limit=0)
             if not answers:
@@ -102,6 +92,7 @@ class Replayer:
             others = (
                 await self.replay(ctx, other_host, list(answers), NEW_LIMIT_S, asset_limit=0) if other_host else {}
             )
+            is_warm = time.monotonic() - started_s >= WARM_UP_S
             for page, answer in answers.items():
                 counts[page] += 1
                 harm, other = remaining[page].harm, others.get(page)
@@ -111,7 +102,9 @@ class Replayer:
                     other = fastest[page] if counts[page] >= ROUNDS else None
                 if not is_still_worse(harm, answer, other, first.get(page)):
                     del remaining[page]
-        return []
+                elif counts[page] >= ROUNDS and (is_warm or (harm is not Harm.SLOW and answer.status != 503)):
+                    confirmed.append(remaining[page])
+        return confirmed
 
 
 def _may_share_domain(one: HttpTerms, other: HttpTerms) -> bool:

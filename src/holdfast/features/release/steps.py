@@ -28,15 +28,14 @@ from holdfast.core.plan.output import plan_lines
 from holdfast.core.plan.plan import Plan
 from holdfast.features.release.listing import announce_outcome, find_kept_release, warn_of_newer_schema
 from holdfast.features.release.replayer import Replayer
-from holdfast.features.release.trial import ReleaseTrial
+from holdfast.features.release.trial import Cleanup, ReleaseTrial
 from holdfast.features.run.steps import run_as_application
 from holdfast.state.release_log import (
-    LoggedRelease,
     ReleaseRecord,
-    amend_release,
     find_commit,
     read_release_log,
     record_of_source,
+    record_old_code_failure,
 )
 from holdfast.state.releases import RELEASES_KEPT, Releases, Rollout
 
@@ -66,32 +65,29 @@ def release_source(
 def _find_trusted_history(file: Path, layer: str) -> ReleaseHistory:
     """Return an application's history without a release that was interrupted, and so may yet turn out to be bad."""
     releases = Releases.beside(file)
-    history, rollout = releases.history(layer), releases.unfinished_rollout(layer)
-    return history[:-1] if rollout and history[-1:] == (rollout.release,) else history
+    is_on_trial = releases.unfinished_rollout(layer) and not releases.is_undoing(layer)
+    return releases.history(layer)[: -1 if is_on_trial else None]
 
 
 def _make_trial(cluster: Cluster, record: ReleaseRecord, skip_judgement: bool, plan: Plan) -> ReleaseTrial:
     """Return the trial of a release. It goes on with the findings of an interrupted command."""
     file, layer = cluster.file, record.application
-    component, rollout = cluster.design.member_name_for(layer), Releases.beside(file).unfinished_rollout(layer)
-    failures = (
-        entry.record.old_code_failure for entry in read_release_log(file, layer) if _is_part_of(entry, rollout)
-    )
-    is_resumed = bool(rollout and rollout.release == record.name)
+    component, releases = cluster.design.member_name_for(layer), Releases.beside(file)
+    rollout = releases.unfinished_rollout(layer)
+    since_s = rollout.since_s if rollout else time.time()
+    # A release that was being undone has lost its trial, whatever was found about the old code.
+    log = read_release_log(file, layer) if rollout and not releases.is_undoing(layer) else []
+    entries = (entry for entry in log if datetime.fromisoformat(entry.run.begun).timestamp() >= since_s - 1)
     return ReleaseTrial(
         component,
         plan,
         None if skip_judgement else Replayer.of(cluster.design, component),
-        Rollout(record.name, rollout.since_s if rollout else time.time()),
-        lambda text: amend_release(file, layer, old_code_failure=text),
-        is_resumed,
+        Rollout(record.name, since_s),
+        partial(record_old_code_failure, file, layer),
+        interrupted=rollout.release if rollout else "",
         standby_hosts=frozenset() if skip_judgement else without_standby(cluster).excluded_hosts,
-        old_code_failure=next(filter(None, failures), ""),
+        old_code_failure=next(filter(None, (entry.record.old_code_failure for entry in entries)), ""),
     )
-
-
-def _is_part_of(entry: LoggedRelease, rollout: Rollout | None) -> bool:
-    return bool(rollout and datetime.fromisoformat(entry.run.begun).timestamp() >= rollout.since_s - 1)
 
 
 def _name_release(file: Path, spec: Spec, source: Source, rebuild: bool) -> str:
@@ -111,7 +107,7 @@ def roll_back_release(
 ) -> None:
     """Make the release ``target`` live again. Raises RunError, UsageError.
 
-    Without a target, this continues an interrupted rollback, or else goes back to the previous release.
+    Without a target, this continues an interrupted rollback or undo, or else goes back to the previous release.
     """
     spec = load(file)
     layer = select_source(file, spec, app).name
@@ -120,7 +116,7 @@ def roll_back_release(
     log, history = read_release_log(file, layer), releases.history(layer)
     if target:
         history = old_history[: old_history.index(find_kept_release(old_history, log, target)) + 1]
-    elif history == old_history:
+    elif history == old_history and not releases.is_undoing(layer):
         history = history[:-1]
     if not history:
         raise RunError("there is no earlier release to go back to")
@@ -187,17 +183,17 @@ def _roll_out(
     plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
     require_all_hosts(plan, "nothing was released")
     _refuse_unrelated_changes(cluster, layer, plan)
-    is_selected = False
+    is_selected, interrupted = False, releases.unfinished_rollout(layer)
     trial: ReleaseTrial | None = None
 
     def select_release() -> None:
         nonlocal is_selected
         prepare()
-        releases.set_history(layer, history, rollout=trial.rollout if trial else None)
+        releases.set_history(layer, history, rollout=trial.rollout if trial else interrupted)
         is_selected = True
 
-    # An interrupted release must be judged even if it has reached all hosts.
-    if plan.is_empty and not (make_trial and releases.unfinished_rollout(layer)):
+    # An interrupted release must be judged even if it has reached all hosts, and may have left some drained.
+    if plan.is_empty and not interrupted:
         select_release()
         releases.mark_live()
         if plan.unfinished:
@@ -211,7 +207,8 @@ def _roll_out(
         _show_and_confirm(cluster, record, plan, yes)
     build_missing_artifacts(cluster)
     trial = make_trial(plan) if make_trial else None
-    operation = Operation("release", (plan,), planned_at_s, (record,), trial or Trial())
+    cleanup = Cleanup(cluster.design.member_name_for(layer), plan) if interrupted else Trial()
+    operation = Operation("release", (plan,), planned_at_s, (record,), trial or cleanup)
     with on_interrupt(f"{resume_hint}; if `before_release` is running, it will run to completion"):
         try:
             asyncio.run(cluster.carry_out(operation, select_release))
@@ -223,7 +220,7 @@ def _roll_out(
                 announce_outcome(cluster, layer)
                 raise RunError(f"not going back, as the old code fails since the migration: {resume_hint}") from None
             try:
-                _undo_failed_rollout(cluster, layer, old_history, bool(trial and trial.is_resumed))
+                _undo_failed_rollout(cluster, layer, old_history, bool(interrupted))
             finally:
                 announce_outcome(cluster, layer)
             raise RunError(f"release {old_history[-1][:12]} is live again on every host") from None
@@ -295,13 +292,11 @@ def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory, 
     )
     try:
         plan, record = asyncio.run(previous_cluster.plan()), ReleaseRecord(layer, history[-1], "undo")
-        asyncio.run(previous_cluster.carry_out(Operation("rollback", (plan,), releases=(record,))))
+        cleanup = Cleanup(cluster.design.member_name_for(layer), plan) if was_interrupted else Trial()
+        asyncio.run(previous_cluster.carry_out(Operation("rollback", (plan,), releases=(record,), trial=cleanup)))
     except KnownError:
         asyncio.run(_undrain_application(previous_cluster, layer))
         raise
-    if was_interrupted:
-        # The interrupted command may have drained a host that it never changed.
-        asyncio.run(_undrain_application(previous_cluster, layer))
     Releases.beside(cluster.file).prune()
 
 

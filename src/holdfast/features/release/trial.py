@@ -31,8 +31,8 @@ from holdfast.features.release.replay import (
     answers_in_log,
     choose_pages,
     complete_from_log,
+    describe_removed_pages,
     find_worse_pages,
-    list_removed_paths,
 )
 from holdfast.features.release.replayer import NEW_LIMIT_S, OLD_LIMIT_S, Replayer, describe_findings
 from holdfast.features.release.visitors import RequestLog, needs_more_requests, split_by_release
@@ -43,11 +43,28 @@ POLL_S = 1.0
 
 
 @dataclass
+class Cleanup(Trial):
+    """Going back after an interrupted release, which may have drained members that it never changed."""
+
+    component: str
+    plan: Plan
+
+    async def begin(self, ctx: RunContext) -> None:
+        """Undrain the members that stay as they are, so that they serve while the others are changed."""
+        await undrain_members(ctx, _select_up_to_date(ctx.reachable_members(self.component), self.plan))
+
+
+def _select_up_to_date(members: Sequence[Member], plan: Plan) -> list[Member]:
+    pending = {change.member for change in plan.changes if change.effect >= Effect.RESTART}
+    return [member for member in members if member not in pending]
+
+
+@dataclass
 class ReleaseTrial(Trial):
     """The judgement of one release. It raises RejectedError if the release is worse than the previous one.
 
     - ``replayer``: None if the release is not to be judged.
-    - ``is_resumed``: whether an interrupted command has begun this ``rollout``.
+    - ``interrupted``: the release with which an interrupted command has begun this ``rollout``, or "".
     - ``standby_hosts``: the hosts of a second site, which have no visitors.
     - ``old_code_failure``: how the previous release fails since the migration, if it does. The release is then not
       rejected, because there is nothing to go back to. ``record_old_code_failure`` stores that text.
@@ -58,7 +75,7 @@ class ReleaseTrial(Trial):
     replayer: Replayer | None
     rollout: Rollout
     record_old_code_failure: Callable[[str], None]
-    is_resumed: bool = False
+    interrupted: str = ""
     standby_hosts: frozenset[str] = frozenset()
     old_code_failure: str = ""
     # What is wrong with a release that stays, because of `old_code_failure`.
@@ -78,8 +95,7 @@ class ReleaseTrial(Trial):
     async def begin(self, ctx: RunContext) -> None:
         """Note what works before the migration. Judge the servers that an interrupted command has changed."""
         members = self._members_in_charge(ctx)
-        pending = {change.member for change in self.plan.changes if change.effect >= Effect.RESTART}
-        changed = [member for member in members if member not in pending] if self.is_resumed else []
+        changed = _select_up_to_date(members, self.plan) if self._is_resumed else []
         await wait_for(ctx, changed)
         if self.replayer and not self.old_code_failure:
             await self._prepare(ctx, self.replayer, members, changed)
@@ -97,16 +113,25 @@ class ReleaseTrial(Trial):
         self._old = [member for member in serving if member not in changed]
         self._pages = choose_pages([*self._log.earlier, *self._log.later], replayer.home)
         self._has_migration = any(isinstance(part, Once) for member in members for part in ctx.design.parts[member])
-        if self.is_resumed:
+        if self._is_resumed:
             self._before_migration = self._before_change = answers_in_log(self._log.earlier, self._pages)
         elif self._has_migration and self._old:
-            host = self._old[0].host
+            host = self._old_host
             self._before_migration = await replayer.replay(ctx, host, self._pages, OLD_LIMIT_S, asset_limit=0)
         self._first = next((member for member in serving if member in changed), None)
         if self._first and self._old:
-            self._before_change = await replayer.replay(ctx, self._old[0].host, self._pages, OLD_LIMIT_S)
+            self._before_change = await replayer.replay(ctx, self._old_host, self._pages, OLD_LIMIT_S)
             self._broken = self._find_broken_pages()
             await self.before_use(ctx, self._first)
+
+    @property
+    def _is_resumed(self) -> bool:
+        return self.interrupted == self.rollout.release
+
+    @property
+    def _old_host(self) -> str:
+        """A host that runs the old release, or "". An interrupted release reaches the last one last."""
+        return self._old[-1].host if self._old else ""
 
     def _members_in_charge(self, ctx: RunContext) -> list[Member]:
         """Return the application's reachable members, without those of a standby site."""
@@ -125,8 +150,10 @@ class ReleaseTrial(Trial):
             self._first = member
             self._old.remove(member)
             # After a migration, the pages for which there was time before it are the ones to compare.
-            pages = [page for page in self._pages if page in self._before_migration and not self.is_resumed]
-            self._before_change = await self.replayer.replay(ctx, member.host, pages or self._pages, OLD_LIMIT_S)
+            pages = [page for page in self._pages if page in self._before_migration and not self._is_resumed]
+            # An interrupted release may have left its own faults on the first server.
+            host = (self.interrupted and self._old_host) or member.host
+            self._before_change = await self.replayer.replay(ctx, host, pages or self._pages, OLD_LIMIT_S)
             self._broken = self._find_broken_pages()
             if not self._old:
                 # No server will run the old release later, when the failures would otherwise be confirmed.
@@ -150,9 +177,10 @@ class ReleaseTrial(Trial):
         self._is_over = True
         members = self._members_in_charge(ctx)
         if not self._old:
-            if ctx.design.components[self.component].leading.roles:
-                # A single instance has moved to another host.
-                member = next(iter(await self._find_serving(ctx, members)), member)
+            if roles := ctx.design.components[self.component].leading.roles:
+                # A single instance has moved to another host, where it may still be starting.
+                readings = await wait_for(ctx, members)
+                member = next((each for each in members if readings[each].role in roles), member)
             await self._judge_replay(ctx, member)
         if not self.old_code_failure:
             await self._judge_visitors(ctx, member, {each.host for each in members if each not in self._old})
@@ -162,8 +190,7 @@ class ReleaseTrial(Trial):
 
     async def _judge_replay(self, ctx: RunContext, member: Member) -> None:
         assert self.replayer
-        replayer, old = self.replayer, self._before_change
-        old_host = self._old[0].host if self._old else ""
+        replayer, old, old_host = self.replayer, self._before_change, self._old_host
         # The log may be outdated, so it counts only where an old server can confirm what seems worse.
         if old_host:
             old = complete_from_log(old, self._log.earlier, self._pages, member.host)
@@ -172,9 +199,10 @@ class ReleaseTrial(Trial):
             return
         ctx.report(f"replayed {len(new.keys() & self._pages)} of {len(self._pages)} paths on {member.name}")
         if old_host:
-            unknown_pages = [page for page in new if page not in old and not new[page].is_served]
-            others = await replayer.replay(ctx, old_host, unknown_pages, OLD_LIMIT_S, asset_limit=0)
-            old = {**old, **{page: answer for page, answer in others.items() if answer.is_served}}
+            # What the log knows may be gone in both releases, and must not add to the count of lost pages.
+            unasked_pages = [page for page in new if page not in self._before_change and not new[page].is_served]
+            others = await replayer.replay(ctx, old_host, unasked_pages, NEW_LIMIT_S, asset_limit=0)
+            old = {**old, **{page: answer for page, answer in others.items() if answer.is_served or page in old}}
         if self._broken:
             await self._judge_migration(ctx, member, new, old_host)
         if suspects := find_worse_pages(new, old, replayer.home):
@@ -182,8 +210,8 @@ class ReleaseTrial(Trial):
             if findings := await replayer.confirm(ctx, suspects, member.host, old_host, old):
                 await self._reject(ctx, member, "the replay", findings)
                 return
-        if removed_paths := list_removed_paths(new, old):
-            ctx.report(f"no longer there, and not linked to: {', '.join(removed_paths[:8])}")
+        if warning := describe_removed_pages(new, old):
+            ctx.report(warning)
 
     async def _judge_migration(self, ctx: RunContext, member: Member, new: Answers, old_host: str) -> None:
         """Look for pages that the old release has failed to serve since the migration."""
@@ -195,7 +223,7 @@ class ReleaseTrial(Trial):
         mended = {page: finding for page, finding in self._broken.items() if page in new and new[page].is_served}
         findings = await confirm(mended, old_host, member.host) if old_host else list(mended.values())
         if findings:
-            await self._give_up_old_release(ctx, self._old[0] if self._old else member, findings)
+            await self._give_up_old_release(ctx, self._old[-1] if self._old else member, findings)
 
     async def _judge_visitors(self, ctx: RunContext, member: Member, new_hosts: set[str]) -> None:
         log, old_hosts = self._log, {old_member.host for old_member in self._old}
@@ -203,8 +231,8 @@ class ReleaseTrial(Trial):
         while True:
             await log.read(ctx)
             everything, now_s = [*log.earlier, *log.later], time.time()
-            new, old = split_by_release(everything, new_hosts, old_hosts, started_s)
-            control = [request for request in old if request.at_s >= started_s] if self._old else None
+            new, old = split_by_release(log, new_hosts, old_hosts, started_s)
+            control = old if self._old else None
             earlier, migrated = self._list_old_requests()
             if outdated := find_outdated_routes(migrated, new, earlier):
                 await self._give_up_old_release(ctx, self._old[0], outdated)

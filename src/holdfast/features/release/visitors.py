@@ -55,22 +55,19 @@ class RequestLog:
 
 
 def split_by_release(
-    requests: Sequence[Request], new_hosts: Collection[str], old_hosts: Collection[str], since_s: float
+    log: RequestLog, new_hosts: Collection[str], old_hosts: Collection[str], since_s: float
 ) -> tuple[list[Request], list[Request]]:
-    """Return what the new release answered since ``since_s``, and what the old one answered at any time."""
+    """Return what the new release and the old one have answered since ``since_s``."""
     # The log names no server for a request that made it crash or hang. Blame the new release, if that is new too.
-    unanswered = [request for request in requests if not request.server and has_failed(request)]
-    known_routes = {route_of(request) for request in unanswered if request.at_s < since_s}
-    new = [request for request in unanswered if route_of(request) not in known_routes]
-    old = []
-    for request in requests:
-        if request.server in old_hosts:
-            old.append(request)
-            if request.is_second_try and request.at_s >= since_s:
-                new.append(replace(request, status=404))
-        elif request.server in new_hosts and request.at_s >= since_s:
+    known_routes = {route_of(request) for request in log.earlier if not request.server and has_failed(request)}
+    new = []
+    for request in (request for request in log.later if request.at_s >= since_s):
+        is_new_crash = not request.server and has_failed(request) and route_of(request) not in known_routes
+        if request.server in new_hosts or is_new_crash:
             new.append(request)
-    return new, old
+        elif request.server in old_hosts and request.is_second_try:
+            new.append(replace(request, status=404))
+    return new, [request for request in log.later if request.server in old_hosts and request.at_s >= since_s]
 
 
 def needs_more_requests(

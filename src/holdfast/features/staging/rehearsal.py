@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -21,9 +20,8 @@ from holdfast.core.errors import RunError
 from holdfast.core.opening import cluster_of, refuse_during_live_import
 from holdfast.core.operation import Action
 from holdfast.core.remote_tasks import run_once
-from holdfast.core.status.comparison import Regression
 from holdfast.engines.app.spec import AppOptions
-from holdfast.features.release.replay import Answers, choose_pages, find_worse_pages, list_removed_paths
+from holdfast.features.release.replay import Answers, choose_pages, describe_removed_pages, find_worse_pages
 from holdfast.features.release.replayer import Replayer, describe_findings
 from holdfast.features.release.steps import select_source
 from holdfast.features.release.visitors import RequestLog
@@ -50,6 +48,9 @@ def rehearse_release(file: Path, app: str, yes: bool) -> None:
     if layer.name in spec.stagings and spec.stagings[layer.name].domain:
         removal = format_command(spec, layer, "remove")
         raise UsageError(f"a rehearsal would replace the staging copy of {layer.name}: run holdfast {removal} first")
+    # Making the copy is an apply, which would take the cluster file's other changes to production.
+    if layer.name not in spec.stagings and asyncio.run(cluster_of(file, make_design(spec)).plan()).changes:
+        raise RunError("there are other changes to make first: run holdfast apply")
     new_source = replace(source, digest=release_of(file, spec, source))
     new_design = make_design(replace(spec, sources={**spec.sources, layer.name: new_source}))
     cluster, operation = plan_copy(file, spec, layer, domain="", command=command)
@@ -98,7 +99,7 @@ class _Rehearsal:
         before = await replayer.replay(ctx, self.host, choose_pages(log.earlier, replayer.home), REPLAY_LIMIT_S)
         served_count = sum(answer.is_served for answer in before.values())
         if not served_count:
-            raise RunError("even the live release serves no page on the copy: it may need its cache, or your secrets")
+            raise RunError("even the live release serves no page on the copy: it has no cache, secrets or internet")
         self.report.append(f"on the copy, the live release serves {served_count} of {len(before)} replayed paths")
         # The archives are unpacked beside the live release, where a later release finds them.
         archives = [part for part in self.new_design.parts[production] if isinstance(part, Archive)]
@@ -120,8 +121,7 @@ class _Rehearsal:
         if not answers:
             raise RunError(f"{subject} could not be replayed")
         suspects = find_worse_pages(answers, before, replayer.home)
-        findings: Sequence[Regression] = await replayer.confirm(ctx, suspects, self.host, "", before)
-        if findings:
+        if findings := await replayer.confirm(ctx, suspects, self.host, "", before):
             unit = f"{StagingNames(self.layer).user}.service"
             self.report.append(
                 f"{subject} is worse:{await describe_findings(ctx, self.member, (unit,), started_s, findings)}"
@@ -129,5 +129,5 @@ class _Rehearsal:
             self.problems.append(f"{subject} is worse")
             return
         self.report.append(f"{subject} is no worse on {len(answers)} paths; forms and logins were not tried")
-        if removed_paths := list_removed_paths(answers, before):
-            self.report.append(f"  no longer there, and not linked to: {', '.join(removed_paths)}")
+        if warning := describe_removed_pages(answers, before):
+            self.report.append(warning)

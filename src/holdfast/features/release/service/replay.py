@@ -5,6 +5,7 @@ wherever a page links or redirects to.
 """
 
 import http.client
+import re
 import time
 from collections import deque
 from collections.abc import Sequence
@@ -14,6 +15,7 @@ from html.parser import HTMLParser
 from string import punctuation
 from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
+from uuid import uuid4
 
 REQUEST_TIMEOUT_S = 5.0
 # The status of a request that got no response.
@@ -22,14 +24,23 @@ _MAX_REDIRECTS, _MAX_BODY_BYTES, _MAX_ASSETS = 10, 128 * 1024, 30
 _REDIRECTS = (301, 302, 303, 307, 308)
 # A page that failed, or took this long, is requested once more while the replay is young. The better answer counts.
 _DOUBTFUL_S, _YOUNG_S = 0.1, 2.0
-_HEADERS = {"User-Agent": "holdfast-replay", "Accept": "text/html,*/*", "X-Forwarded-Proto": "https"}
+# An application may rely on what every browser sends and the edge adds. The address is one that nobody has or trusts.
+_HEADERS = {
+    "User-Agent": "Mozilla/5.0 (compatible; holdfast-replay)",
+    "Accept": "text/html,*/*",
+    "Accept-Language": "en",
+    "X-Forwarded-Proto": "https",
+    **dict.fromkeys(("X-Forwarded-For", "X-Real-IP"), "192.0.2.1"),
+}
+_SCRIPT_OR_STYLE = re.compile(r"[^?]*\.(css|m?js)(\?|$)")
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
     """The last response to a request, after its redirects.
 
-    ``links`` are the replayed pages that it refers to. ``assets`` are its scripts and styles.
+    ``links`` are the replayed pages that it refers to. ``assets`` are its scripts and styles. ``target`` is
+    the page that gave this response, if there was a redirect.
     """
 
     status: int
@@ -37,6 +48,7 @@ class Answer:
     is_loop: bool = False
     links: Sequence[str] = ()
     assets: Sequence[str] = ()
+    target: str = ""
 
     @property
     def has_failed(self) -> bool:
@@ -99,7 +111,8 @@ class _Site:
     def request(self, page: str, cookie: str) -> tuple[http.client.HTTPResponse, bytes]:
         """Return a response, and the beginning of its body if it is a web page. Raises OSError, HTTPException."""
         domain, _, path = page.partition("/")
-        headers = _HEADERS | {"Host": domain, "X-Forwarded-Host": domain} | ({"Cookie": cookie} if cookie else {})
+        headers = _HEADERS | {"Host": domain, "X-Forwarded-Host": domain, "X-Request-ID": uuid4().hex}
+        headers |= {"Cookie": cookie} if cookie else {}
         with closing(http.client.HTTPConnection(self.address, self.port, timeout=REQUEST_TIMEOUT_S)) as connection:
             connection.request("GET", f"/{path}", headers=headers)
             with connection.getresponse() as response:
@@ -109,7 +122,7 @@ class _Site:
 
     def visit(self, page: str) -> Answer:
         """Request a page, and follow its redirects within the application."""
-        started_s = time.monotonic()
+        started_s, is_code = time.monotonic(), _SCRIPT_OR_STYLE.match(page)
         visited: set[str] = set()
         cookies: dict[str, str] = {}
         for _ in range(_MAX_REDIRECTS):
@@ -123,7 +136,11 @@ class _Site:
                 cookies[header.partition("=")[0]] = header.partition(";")[0]
             location = response.headers.get("Location", "") if response.status in _REDIRECTS else ""
             if not (target := location and self.resolve(page, location)):
-                return self._with_references(Answer(response.status, time.monotonic() - started_s), page, body)
+                # Many sites answer any unknown path with a web page, which no browser takes for a script or style.
+                is_missing = is_code and response.status == 200 and body.lstrip().startswith(b"<")
+                status = 404 if is_missing else response.status
+                answer = Answer(status, time.monotonic() - started_s, target=page if len(visited) > 1 else "")
+                return self._with_references(answer, page, body)
             page = target
         return Answer(response.status, time.monotonic() - started_s, is_loop=True)
 
