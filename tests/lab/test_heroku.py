@@ -5,12 +5,12 @@ Heroku itself is imitated: the dump comes from the cluster's own PostgreSQL.
 
 import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 
 import pytest
 
 from tests.support.lab.cluster import CLI, LabCluster, own_cluster
+from tests.support.lab.edges import seconds_until
 from tests.support.project import DATA
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -24,7 +24,8 @@ def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     project = shutil.copytree(DATA / "heroku", tmp_path_factory.mktemp("project") / "diary")
     subprocess.run((*CLI, "init", ADDRESS), cwd=project, stdin=subprocess.DEVNULL, check=True)
     spec = (project / "cluster.yaml").read_text().replace("source: .\n", "source: heroku\n")
-    yield from own_cluster(tmp_path_factory, "diary", spec, "heroku")
+    with own_cluster(tmp_path_factory, "diary", spec, "heroku") as made:
+        yield made
 
 
 def fetch(query: str = "") -> str:
@@ -35,10 +36,7 @@ def fetch(query: str = "") -> str:
 
 def save(entry: str) -> None:
     fetch(entry)
-    deadline_s = time.monotonic() + 30
-    while not fetch().endswith(entry):
-        assert time.monotonic() < deadline_s, "the worker saved nothing"
-        time.sleep(0.5)
+    seconds_until(lambda: fetch().endswith(entry), within_s=30)
 
 
 def test_procfile_variables_and_dump_arrive(machine: LabCluster) -> None:
@@ -50,5 +48,5 @@ def test_procfile_variables_and_dump_arrive(machine: LabCluster) -> None:
     dump.write_text(machine.inside("a", "runuser", "-u", "postgres", "--", "pg_dump", "-C", "app"))
     save("tuesday")
     machine.holdfast("app", "import", str(dump), "-y", "--replace")
-    assert fetch() == "Diary monday"
     machine.healthy()
+    assert fetch() == "Diary monday"

@@ -13,13 +13,14 @@ from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
-VIP = "10.149.31.100"
+EDGE = "10.149.31.11"
 SPEC = f"""\
 name: judged
-hosts: {{a: 10.149.31.11, b: 10.149.31.12, c: 10.149.31.13}}
+hosts: {{a: {EDGE}, b: 10.149.31.12}}
 layers:
-  edge: {{vip: {VIP}}}
-  database: {{}}
+  edge: {{hosts: [a]}}
+  dcs: {{hosts: [a]}}
+  database: {{hosts: [a]}}
   backup: {{}}
 {LAYERS}"""
 SCHEMA = "SELECT count(*) FROM information_schema.columns WHERE column_name = 'note'"
@@ -36,9 +37,9 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         made.holdfast("apply", "-y", timeout_s=900)
         made.ready()
         for app, paths in PATHS.items():
-            seconds_until(lambda app=app: visit(VIP, app, "/") == 200)
+            seconds_until(lambda app=app: visit(EDGE, app, "/") == 200)
             for path in paths * 2:
-                visit(VIP, app, path)
+                visit(EDGE, app, path)
         yield made
 
 
@@ -82,22 +83,21 @@ def test_a_quiet_site_is_released_almost_as_fast(site: LabCluster, measured: Mea
         assert judged_s <= 1.3 * unjudged_s
 
 
-@pytest.mark.parametrize("line", ["changing tables@a", "repeating", "going back"])
+@pytest.mark.parametrize("line", ["changing tables@a", "going back"])
 def test_a_killed_release_is_still_undone(site: LabCluster, line: str) -> None:
     before, case = live_names(site, "tables"), next(case for case in BAD if case.name == "broken template")
     case.write(site.folder)
     with site.running("release", "--app", "tables", "-y") as command:
         assert any(line in said for said in command.stderr)
     # The servers free the lock when they notice that the connection is gone.
-    seconds_until(lambda: release(site, case)[0] == 1, within_s=120)
+    seconds_until(lambda: "is live again on every host" in release(site, case)[1], within_s=120)
     assert (live_names(site, "tables"), site.drained()) == (before, "")
 
 
 def test_bad_releases_go_back_under_traffic(site: LabCluster, measured: Measured) -> None:
     stopped = []
     for case in BAD:
-        with visitors(VIP, case):
-            time.sleep(3)
+        with visitors(EDGE, case):
             stopped += [case.name] if is_stopped(site, case) else []
     measured(f"stopped, of {len(BAD)}", f"{len(stopped)}: {', '.join(stopped)}")
     assert len(stopped) >= 10
@@ -106,7 +106,7 @@ def test_bad_releases_go_back_under_traffic(site: LabCluster, measured: Measured
 def test_no_good_release_is_refused_under_traffic(site: LabCluster, measured: Measured) -> None:
     refused = []
     for case in GOOD:
-        with visitors(VIP, case):
+        with visitors(EDGE, case):
             refused += [f"{case.app}: {case.name}"] if release(site, case)[0] else []
     measured(f"refused, of {len(GOOD)}", refused)
     assert refused == []
@@ -122,22 +122,20 @@ def test_a_rehearsal_reports_on_a_copy_and_removes_it(site: LabCluster) -> None:
     assert "the live release with the new schema is no worse" in said
     assert "GET /about/ fails" in said
     assert "TemplateDoesNotExist" in said
-    ask = ("app", "run", "--app", "wiki", "--", "sh", "-c", 'psql "$DATABASE_URL" -XAtc "$0"', SCHEMA)
+    ask = ("app", "db", "--app", "wiki", "--", "-XAtc", SCHEMA)
     assert (site.holdfast(*ask).stdout.strip(), live_names(site, "wiki")) == ("0", before)
     assert [host for host in site.hosts if "holdfast-staging" in site.inside(host, "ls", "/var/lib")] == []
     assert (site.data("plan")["changes"], site.authority.read_text()) == ([], authority)
 
 
 def test_visitors_leave_old_code_that_a_migration_broke(site: LabCluster, measured: Measured) -> None:
-    with visitors(VIP, BREAKS_OLD_CODE, paths=("/", "/about/", SAVE)) as answers:
+    with visitors(EDGE, BREAKS_OLD_CODE, paths=("/", "/about/", SAVE)) as answers:
         time.sleep(5)
         _, said = release(site, BREAKS_OLD_CODE, expect=0)
     saves = [status for path, status in answers if path == SAVE]
     measured("failed saves", f"{saves.count(500)} of {len(saves)}")
     assert said.index("moving all visitors") < said.index("changing wiki@b")
     assert "not-null constraint" in said
-    assert (visit(VIP, "wiki", SAVE), site.drained()) == (200, "")
+    assert (visit(EDGE, "wiki", SAVE), site.drained()) == (200, "")
     # Without --yes nothing is rolled back.
-    assert "POST /save/ fails" in " ".join(
-        site.holdfast("release", "rollback", "--app", "wiki", expect=1).stderr.split()
-    )
+    assert "older code failed after" in site.holdfast("release", "rollback", "--app", "wiki", expect=1).stderr

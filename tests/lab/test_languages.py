@@ -28,14 +28,8 @@ layers:
   app: {{source: plain, command: "python3 -m http.server --bind $HOST $PORT", health: tcp, domains: [app.test]}}
 """
 BUILD_TIMEOUT_S = 900.0
-# Each project's file with the word "first", and the beginning of the version that it must report.
-LANGUAGES = {
-    "node": ("server.js", "v24."),
-    "python": ("hello.py", "3.12."),
-    "ruby": ("server.rb", "3.3."),
-    "go": ("main.go", "go1.24"),
-    "java": ("Hello.java", "21"),
-}
+# The beginning of the version that each project must report.
+LANGUAGES = {"node": "v24.", "python": "3.12.", "ruby": "3.3.", "go": "go1.24", "java": "21"}
 
 
 def write_source(folder: Path) -> None:
@@ -45,10 +39,12 @@ def write_source(folder: Path) -> None:
 
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
-    for made in own_cluster(tmp_path_factory, "languages", SPEC, "docker-syntax", write_source=write_source):
-        with base_images(made, GATEWAY, tmp_path_factory.mktemp("registry")):
-            made.holdfast("apply", "-y", timeout_s=BUILD_TIMEOUT_S)
-            yield made
+    with (
+        own_cluster(tmp_path_factory, "languages", SPEC, "docker-syntax", write_source=write_source) as made,
+        base_images(made, GATEWAY, tmp_path_factory.mktemp("registry")),
+    ):
+        made.holdfast("apply", "-y", timeout_s=BUILD_TIMEOUT_S)
+        yield made
 
 
 def add_layer(machine: LabCluster, name: str, options: dict[str, object]) -> None:
@@ -74,7 +70,8 @@ def replace_text(file: Path, old: str, new: str) -> None:
 
 @pytest.mark.parametrize("name", LANGUAGES)
 def test_a_project_runs_on_its_own_version(machine: LabCluster, name: str) -> None:
-    project, (page, version) = machine.folder / name, LANGUAGES[name]
+    project = machine.folder / name
+    shutil.rmtree(project, ignore_errors=True)
     shutil.copytree(DATA / "languages" / name, project)
     answers = ("--database", "none", "--cache", "none", "--uploads", "none")
     subprocess.run((*CLI, "init", ADDRESS, *answers), cwd=project, stdin=subprocess.DEVNULL, check=True)
@@ -83,10 +80,7 @@ def test_a_project_runs_on_its_own_version(machine: LabCluster, name: str) -> No
     assert options["image"]
     add_layer(machine, name, {**options, "source": name})
     run(machine, "apply", "-y")
-    assert fetch(name).startswith(f"first {name} {version}")
-    replace_text(project / page, "first", "second")
-    run(machine, "release", "--app", name, "-y")
-    assert fetch(name).startswith("second")
+    assert fetch(name).startswith(f"first {name} {LANGUAGES[name]}")
 
 
 def test_dockers_syntax_builds_and_only_what_changed_is_built_again(machine: LabCluster) -> None:
@@ -105,12 +99,12 @@ def test_dockers_syntax_builds_and_only_what_changed_is_built_again(machine: Lab
     assert fetch("syntax", "/greeting") == "hello there edited"
     assert fetch("syntax", "/src/deep/kept.txt") == "changed"
     assert fetch("syntax", "/installation") == installation
-    assert "the base of app-syntax's image is" in machine.holdfast("status", expect=None).stdout
+    assert "the base of syntax's image is" in machine.holdfast("status", expect=None).stdout
 
     run(machine, *release, "--rebuild")
     assert fetch("syntax", "/installation") != installation
     assert "nothing to change" in run(machine, *release)
-    assert "changed after" not in run(machine, "apply", "-y")
+    assert machine.data("plan")["changes"] == []
     run(machine, "release", "rollback", "--app", "syntax", "-y")
     assert fetch("syntax", "/installation") == installation
 

@@ -131,6 +131,22 @@ def test_a_release_starts_the_new_version_once(site: LabCluster, measured: Measu
     assert responses.keys() == {f"{first} one", f"{find_instance(site)[0]} two"}
 
 
+def test_a_release_that_breaks_a_page_is_taken_back(site: LabCluster) -> None:
+    find_instance(site)
+    program, context = site.folder / "diary/diary.py", ssl.create_default_context(cafile=site.authority)
+    working_text, version = program.read_text(), post(site).split()[1]
+    with closing(http.client.HTTPSConnection(site.vip, context=context, timeout=60)) as connection:
+        connection.request("GET", "/page")
+        assert connection.getresponse().status == 200
+    program.write_text(working_text.replace("(200)", '(500 if self.path == "/page" else 200)'))
+    try:
+        result = site.holdfast("release", "-y", expect=1, timeout_s=400)
+    finally:
+        program.write_text(working_text)
+    assert "GET /page fails" in result.stderr
+    assert (post(site).split()[1], site.drained()) == (version, "")
+
+
 def test_a_release_that_cannot_start_returns_to_the_old_host(site: LabCluster, measured: Measured) -> None:
     find_instance(site)
     program = site.folder / "diary/diary.py"

@@ -115,6 +115,11 @@ BAD = (
     tables("vanished table", ("asgi.py", "'spelt');", "'spelt'); ALTER TABLE loaves RENAME TO bread;")),
     tables("broken API", tables_hook("path.endswith('.json') and int(path)")),
 )
+# Each release is compared with the one before, so no later one of the wiki may break this page again.
+MENDS = (
+    ("extras/hooks.py", 'request.path == "/feed/" or ', ""),
+    wiki_hook("if request.path == '/feed/': return HttpResponse()"),
+)
 GOOD = (
     wiki("changed line", ("templates/about.html", "About us", "About the bakery")),
     wiki("removed page", ("urls.py", '"about/"', '"contact/"'), (BASE, '<a href="/about/">About</a>', "")),
@@ -126,11 +131,10 @@ GOOD = (
          ("static/site.4f2a.css", "", "h1 {}")),
     wiki("a little slower", wiki_hook("time.sleep(0.03)")),
     wiki("page for members", wiki_hook("if request.path.endswith('_history/'): return HttpResponse(status=403)")),
-    wiki("mended page", ("extras/hooks.py", 'request.path == "/feed/" or ', ""),
-         wiki_hook("if request.path == '/feed/': return HttpResponse()")),
     wiki("new column", migration("0001_tag", "ALTER TABLE wiki_articlerevision ADD tag text")),
+    wiki("mended page", *MENDS),
     tables("changed line", (ABOUT, "About us", "About the bakery")),
-    tables("removed page", (ABOUT, "", None), (INDEX, '<a href="/about">About</a>', "")),
+    tables("removed page that is still linked", (ABOUT, "", None)),
     tables("cold cache", tables_hook("await asyncio.sleep(1.5 * (path not in WARM_PATHS)); WARM_PATHS.add(path)")),
     tables("scanner", has_scanner=True),
     tables("new page", ("templates/pages/jobs.html", "", "Jobs"), (INDEX, "</h1>", '</h1><a href="/jobs">Jobs</a>')),
@@ -144,6 +148,7 @@ GOOD = (
 # What Django makes of `TextField(default="")`: the old code cannot save any more.
 BREAKS_OLD_CODE = wiki(
     "required column",
+    *MENDS,
     field("note"),
     migration(
         "0002_note",
