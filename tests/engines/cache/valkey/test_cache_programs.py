@@ -238,7 +238,8 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
             tool.sentinels |= {
                 each: {"ip": "10.5.0.2", "config-epoch": "2"} for each in (f"10.5.0.{number}" for number in (1, 2, 3))
             }
-        return "10.5.0.2 slave-priority 1".replace(" ", "\n")
+        # The other replica still names a former primary.
+        return "ip 10.5.0.3 master-host 10.5.0.2 slave-priority 100 ip 10.5.0.2 slave-priority 1".replace(" ", "\n")
 
     tool.ask = ask  # type: ignore[method-assign, assignment]
     switchover.switch_over(tool)

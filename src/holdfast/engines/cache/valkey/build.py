@@ -13,13 +13,14 @@ from holdfast.core.contract.task import Task, until_role_left
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.tls_files import tls_files
 from holdfast.engines.cache.valkey.names import TOOL, CacheNames, names_of
-from holdfast.engines.cache.valkey.service.cache import LEAVING_KEY
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.engines.damaged_data import PROGRAM
 from holdfast.engines.memory_claims import memory_claims
 
 USER = "valkey"
 CHECK_KEY = "holdfast:check"
+# `service/switchover.py` sets this key, to keep the routers away.
+LEAVING_KEY = "holdfast:leaving"
 ACL_USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 

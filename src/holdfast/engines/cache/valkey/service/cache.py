@@ -19,8 +19,6 @@ USER = "valkey"
 TIMEOUT_S = 0.7
 # valkey-cli exits 0 for an error reply, so errors are recognised by their text.
 ERROR_REPLY = re.compile(r"(ERR|NOAUTH|NOPERM|WRONGPASS|NOGOODSLAVE|INPROG|NOREPLICAS|READONLY|IDONTKNOW)")
-# While this key exists, the routers use no server of the cache.
-LEAVING_KEY = "holdfast:leaving"
 ResultT = TypeVar("ResultT")
 
 

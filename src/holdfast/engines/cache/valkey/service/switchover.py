@@ -5,11 +5,12 @@ import sys
 import time
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
 
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within, polls, wait_until
 
-from .cache import LEAVING_KEY, Cache, query_all, read_cache
+from .cache import Cache, query_all, read_cache
 
 POLL_S = 0.05
 # The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
@@ -17,7 +18,9 @@ ANSWER_TIMEOUT_S = 10.0
 # The sentinels promote the replica with the lowest priority number.
 PREFERRED_PRIORITY, DEFAULT_PRIORITY = "1", "100"
 MAX_PAUSE_MS = "5000"
-# The routers notice `LEAVING_KEY` within the first time, and close their sessions within the second.
+# While this key exists, the routers' checks fail.
+LEAVING_KEY = "holdfast:leaving"
+# They notice it within the first time, and close their sessions within the second.
 NOTICE_S, CLOSE_S = 0.6, 1.0
 
 
@@ -46,11 +49,12 @@ def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
         lines = cache.ask(sentinel, cache.settings.sentinel_port, "operator", *command).splitlines()
     except HostError:
         return True
-    if target not in lines:
-        return False
     # The reply lists the replicas one after another, with field names and values on alternate lines.
-    replica_lines = lines[lines.index(target) :]
-    return replica_lines[replica_lines.index("slave-priority") + 1] == PREFERRED_PRIORITY
+    fields = list(pairwise(lines))
+    if ("ip", target) not in fields:
+        return False
+    later_fields = fields[fields.index(("ip", target)) :]
+    return next(value for name, value in later_fields if name == "slave-priority") == PREFERRED_PRIORITY
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
