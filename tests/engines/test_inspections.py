@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from holdfast.core.contract.hooks.inspection import Stage, Strength
-from holdfast.engines.app.inspection import read_application
+from holdfast.core.contract.warnings import Code
+from holdfast.engines.app.inspection import read_application, read_progress
 from holdfast.engines.edge.haproxy.inspection import read_router
 from holdfast.engines.system.base.inspection import read_host_load
 
@@ -53,18 +54,48 @@ def test_a_host_names_what_is_short(change: dict[str, Any], expected: str) -> No
     assert suspect.strength >= Strength.SATURATED
 
 
-@pytest.mark.parametrize(
-    ("peer", "strength", "stage"),
-    [("192.0.2.7:443", Strength.SATURATED, Stage.OUTSIDE), ("127.0.0.1:5000", Strength.WEAK, None)],
-)
-def test_waiting_for_a_peer_weighs_more_if_nothing_else_inspects_it(
-    peer: str, strength: Strength, stage: Stage | None
-) -> None:
-    outgoing = [{"peer": peer, "state": "ESTAB", "unanswered_s": wait_s} for wait_s in (0, 4, 9)]
+def test_waiting_for_a_peer_counts_only_if_nothing_else_inspects_it() -> None:
+    peers = ("192.0.2.7:443", "127.0.0.1:5000")
+    outgoing = [{"peer": peer, "state": "ESTAB", "unanswered_s": wait_s} for peer in peers for wait_s in (0, 4, 9)]
     answer = APPLICATION | {"outgoing": outgoing, "unserved_s": [4]}
     (suspect,) = read_application(answer, "shop", "a", {"127.0.0.1:5000": "database"}).suspects
-    assert (suspect.strength, suspect.stage) == (strength, stage)
+    assert (suspect.strength, suspect.stage) == (Strength.SATURATED, Stage.OUTSIDE)
     assert suspect.evidence == ("2 connections wait, for up to 9 s",)
+
+
+def test_a_service_without_a_free_descriptor_is_decisive() -> None:
+    for count, strength in ((19_999, Strength.DECISIVE), (19_100, Strength.SATURATED)):
+        process = {"name": "uvicorn", "unit": "app.service", "count": count, "limit": 20_000}
+        assert read_host_load(BUSY_HOST | {"open_files": [process]}, "a").suspects[0].strength is strength
+
+
+def test_the_top_user_of_a_busy_processor_is_shown_even_if_it_is_no_suspect() -> None:
+    assert "most used by gzip (cron.service)" in read_host_load(BUSY_HOST, "a").figures[0]
+
+
+QUEUE = {"lengths": {"receipts": 17}, "growth": 9, "still_s": 61, "has_idle_worker": False, "has_blocking_pops": True}
+HUNG = [{"unit": "app-worker-pdf.service", "peer": "192.0.2.7:443", "unanswered_s": 70}]
+
+
+@pytest.mark.parametrize(
+    ("change", "cpu", "outgoing", "is_stalled"),
+    [
+        ({}, 0, HUNG, True),
+        ({}, 0, [], True),
+        ({"has_blocking_pops": False}, 0, HUNG, True),
+        # A long job; a batch of slow jobs; a list that is no queue; a worker that empties its queue now and then.
+        ({}, 0.9, [], False),
+        ({"growth": 0}, 0, HUNG, False),
+        ({"has_idle_worker": True}, 0, [], False),
+        ({"has_blocking_pops": False}, 0, [], False),
+        ({"still_s": 10}, 0, [], False),
+    ],
+)
+def test_workers_are_stalled_if_jobs_pile_up_while_they_do_nothing(change, cpu, outgoing, is_stalled):
+    answer = {"queues": [QUEUE | change], "processes": [{"cpu": cpu}], "outgoing": outgoing}
+    reading = read_progress(answer, "shop", "a", {})
+    assert (Code.WORKERS_STALLED in reading.warnings, reading.facts) == (is_stalled, {"queued jobs": "17"})
+    assert ("192.0.2.7:443" in reading.warning) == bool(is_stalled and outgoing)
 
 
 def test_a_used_up_share_of_connections_names_their_holder() -> None:

@@ -11,6 +11,7 @@ import pytest
 from holdfast.config.load import load
 from holdfast.core.contract.hooks.diagnosis import DECISIVE, Lead
 from holdfast.core.contract.hooks.inspection import Stage
+from holdfast.core.contract.hooks.log_templates import mask_values
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.core.contract.probes import Reading, State
@@ -23,6 +24,7 @@ from holdfast.core.status.root_causes import (
     causes_of,
     describe_blocked_connections,
     find_connection_causes,
+    find_logged_reason,
     prepend_causes,
     unit_cause,
     units_of,
@@ -301,3 +303,38 @@ def test_a_probe_names_only_units_that_its_host_has(component: str) -> None:
         there |= {Path(part.path).name for part in parts if isinstance(part, File)}
         asked = registry()[component].probes(made.contexts[member])
         assert {unit for probe in asked for unit in probe.units} <= there
+
+
+ERROR_LINES = [
+    {"at_s": 990, "program": "python3", "text": "KeyError: 'order'"},
+    {"at_s": 991, "program": "python3", "text": "    with self.db.wrap_database_errors:"},
+]
+
+
+@pytest.mark.parametrize(
+    ("properties", "state", "now_s", "expected"),
+    [
+        ({"ActiveState": "failed", "Result": "exit-code"}, State.DOWN, 5000, "KeyError: 'order'"),
+        ({"ActiveState": "active"}, State.DOWN, 1000, "KeyError: 'order'"),
+        ({"ActiveState": "active"}, State.DOWN, 1200, ""),
+        ({"ActiveState": "active"}, State.UNKNOWN, 1000, ""),
+        ({"ActiveState": "failed", "Result": "oom-kill"}, State.DOWN, 1000, ""),
+        ({"ActiveState": "active", "is_suspended": True}, State.DOWN, 1000, ""),
+        ({"ActiveState": "inactive", "LoadState": "not-found"}, State.DOWN, 1000, ""),
+    ],
+)
+def test_a_log_is_quoted_only_if_it_can_explain_the_problem(properties, state, now_s, expected):
+    member = Member("postgres", "a")
+    unit, *others = units_of(SHOP, member)
+    units = {name: {"ActiveState": "active"} for name in others} | {unit: properties}
+    evidence = {"now_s": now_s, "units": units, "journals": {unit: ERROR_LINES}}
+    assert find_logged_reason(SHOP, member, evidence, Reading(state, units=(unit,))) == expected
+    # The errors of a member's other units are unrelated.
+    evidence["journals"] = {others[0]: ERROR_LINES}
+    assert find_logged_reason(SHOP, member, evidence, Reading(state, units=(unit,))) == ""
+
+
+def test_a_refused_account_is_not_masked():
+    line = "Access denied for user 'app_album'@'10.0.0.1' (using password: YES)"
+    assert mask_values(line) == "Access denied for user 'app_album'@'*' (using password: YES)"
+    assert mask_values("login failed for user 'ann', password: YESterday") == "login failed for user '*', password:*"

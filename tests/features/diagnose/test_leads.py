@@ -207,6 +207,8 @@ def test_a_host_is_named_before_one_of_its_several_sick_members(design):
     assert "points to c or its network" in name_cause(examine(design, HANGS, readings=sick))
     link = "base", Stage.HOST, Suspect(Strength.SLOWING, "large packets vanish")
     assert name_cause(examine(design, HANGS, [link], readings=sick)) == "large packets vanish"
+    cut_off = dict(unreachable_readings(design.members_on("c"), "timed out"))
+    assert name_cause(examine(design, HANGS, [link], readings=cut_off)) == "large packets vanish"
     # Errors on all hosts have another cause, and a stopped unit is a cause of its own.
     everywhere = replace(ERRORS, servers=("a", "b", "c"))
     leader = {Member("postgres", "a"): Reading(State.OK, "leader"), Member("etcd", "a"): Reading(State.OK, "leader")}
@@ -220,6 +222,9 @@ def test_a_slower_statement_explains_only_slow_requests(design):
     assert name_cause(examine(design, HANGS, [PRESSURE, QUEUE, statement])) == "reads far more"
     assert "no order" in name_cause(examine(design, ERRORS, [statement], [APP_ERROR]))
     assert name_cause(examine(design, None, [statement])) == ""
+    busy_database = "base", Stage.HOST, replace(PRESSURE[2], stage=Stage.DATABASE)
+    heavy = "postgres", Stage.DATABASE, Suspect(Strength.SATURATED, "reads much", age_s=3)
+    assert name_cause(examine(design, HANGS, [busy_database, heavy])) == "reads much"
 
 
 @pytest.mark.parametrize(

@@ -43,6 +43,7 @@ def make_scope(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
         services=tuple(sorted(name for name in units if name.endswith((".service", ".slice")) and "@." not in name)),
         release_links=tuple(part.path for part in parts if isinstance(part, Link) and part.target in archives),
         secret_variables={file.path: _list_secret_variables(file) for file in files if file.path.endswith(".env")},
+        has_sites=bool(context.spec.sites),
     )
 
 

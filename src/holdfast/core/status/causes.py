@@ -25,6 +25,7 @@ from holdfast.core.status.examination import (
 )
 from holdfast.core.status.leads import weigh_leads
 from holdfast.host import records
+from holdfast.host.environment import read_variables
 from holdfast.host.health import collect_readings
 from holdfast.host.probe_runner import run_probes
 
@@ -50,7 +51,8 @@ def examine_host(now_s: float, onset_age_s: float, urls: Mapping[str, Sequence[s
         (Member(component, scopes[0].host), replace(reading, warnings={}, progress=None))
         for component, reading in readings.items()
     )
-    examination = Examination(now_s, {scope.component: scope.place for scope in scopes}, members)
+    places = {scope.component: scope.place for scope in scopes}
+    examination = Examination(now_s, places, members, has_sites=scopes[0].has_sites)
     good_answers = {key: answer for key, answer in answers.items() if not describe_failure(answer)}
     examination = with_answers(examination, scopes, good_answers)
     return dict(records.dump(mask_examination(examination, set(_read_secrets(scopes)))))
@@ -60,9 +62,8 @@ def _read_secrets(scopes: Sequence[Scope]) -> Iterator[str]:
     """Yield the secrets that this host's applications know, and can therefore have logged."""
     for path, names in (item for scope in scopes for item in scope.secret_variables.items()):
         with suppress(FileNotFoundError):
-            for name, quoted in re.findall(r'(?ms)^(\w+)="((?:[^"\\]|\\.)*)"', Path(path).read_text()):
-                if name in names and len(quoted) >= _MIN_SECRET_LENGTH:
-                    value = re.sub(r"\\(.)", r"\1", quoted)
+            for name, value in read_variables(path).items():
+                if name in names and len(value) >= _MIN_SECRET_LENGTH:
                     yield from re.findall(r"^\w+://[^:/]*:(.{6,})@", value) or [value]
 
 
@@ -81,6 +82,7 @@ def find_causes(
             members=tuple(member for host in hosts for member in host.members),
             traffic=(traffic,),
             silent_hosts=dict.fromkeys(silent_hosts, "the other hosts cannot reach it"),
+            has_sites=any(host.has_sites for host in hosts),
             observations=tuple(observation for host in hosts for observation in host.observations),
             logs=tuple(log for host in hosts for log in host.logs),
             changes=tuple(change for host in hosts for change in host.changes),

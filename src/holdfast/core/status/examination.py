@@ -12,7 +12,7 @@ from functools import partial
 
 from holdfast.core.contract.hooks.inspection import Observation, Place, Scope, Stage, Suspect
 from holdfast.core.contract.hooks.log_templates import Severity, extract_message, mask_secrets, mask_values
-from holdfast.core.contract.hooks.traffic import Outcome, Traffic
+from holdfast.core.contract.hooks.traffic import ACTION_PATH, Outcome, Traffic
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Answer, Call, Reading
 from holdfast.host.probe_runner import load_function
@@ -23,6 +23,7 @@ ONSET_MARGIN_S = 10.0
 DEFAULT_ONSET_AGE_S = 60.0
 # How long before the onset a change is still of interest.
 CHANGE_HORIZON_S = 900.0
+_MAX_URLS = 3
 _HELPERS, _HELPER_TIMEOUT_S = "holdfast.core.service", 12.0
 
 
@@ -99,8 +100,11 @@ def list_urls(traffic: Iterable[Traffic]) -> dict[str, list[str]]:
     for application in traffic:
         outcomes = (Outcome.REDIRECTED, Outcome.REFUSED)
         routes = [path for each in application.shared_troubles if each.outcome in outcomes for path in each.paths]
-        paths = [route.removeprefix("GET ") for route in routes if route.startswith("GET /") and "*" not in route]
-        urls[application.application] = paths
+        paths = [route.removeprefix("GET ") for route in routes if route.startswith("GET /")]
+        examples = [each.example_url for each in application.problems if each.as_trouble().outcome in outcomes]
+        # The log has "***" in place of a token.
+        harmless = (url for url in (*examples, *paths) if url and "*" not in url and not ACTION_PATH.search(url))
+        urls[application.application] = list(harmless)[:_MAX_URLS]
     return urls
 
 

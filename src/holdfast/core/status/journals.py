@@ -46,8 +46,9 @@ def journalctl_argv(query: LogQuery) -> Iterator[str]:
     for option, moment in (("since", query.since), ("until", query.until)):
         if moment:
             yield f"--{option}=@{moment.timestamp():.6f}"
-    if query.words:
-        yield from ("--case-sensitive=true", f"--grep=(?s)^{''.join(map(_word_pattern, query.words))}")
+    if query.words or query.pattern:
+        pattern = f".*?(?:{query.pattern})" if query.pattern else ""
+        yield from ("--case-sensitive=true", f"--grep=(?s)^{''.join(map(_word_pattern, query.words))}{pattern}")
 
 
 def _word_pattern(word: str) -> str:

@@ -144,10 +144,14 @@ def _weigh_silent_hosts(symptom: Symptom, examination: Examination) -> Iterator[
     if not (silent_hosts := sorted(examination.silent_hosts)):
         return
     other_hosts = {member.host for member, _ in examination.members}
-    if symptom.onset_age_s is None or has_lost_majority(silent_hosts, other_hosts):
+    if symptom.onset_age_s is None or has_lost_majority(silent_hosts, other_hosts, examination.has_sites):
         weight = HOST_DOWN
     else:
         weight = DECISIVE - 1 if symptom.is_slow or symptom.onset_age_s <= COINCIDENCE_S else NEW_ERROR
+    host_findings = (found for _, stage, found in examination.observations if stage is Stage.HOST)
+    if any(suspect.strength is Strength.SLOWING for found in host_findings for suspect in found.suspects):
+        # A host seems silent if its link drops large packets. That finding says more.
+        weight = min(weight, SICK_SERVICE)
     summary = f"host {silent_hosts[0]} does not answer"
     evidence = (examination.silent_hosts[silent_hosts[0]],)
     advice = advise_on_silent_hosts(silent_hosts, other_hosts, examination.has_sites)
@@ -275,6 +279,9 @@ def _weigh_suspects(symptom: Symptom, examination: Examination) -> Iterator[Lead
                 if stage is Stage.DATABASE and suspect.age_s and symptom.onset_age_s and symptom.is_slow:
                     # While requests are slow, a slow session is a possible cause if there is no better one.
                     weight = EFFECT - MISMATCH_PENALTY
+            if inspected_stage is Stage.HOST and stage is not Stage.HOST:
+                # A service that keeps its host busy knows better why it does.
+                weight -= 1
             if symptom.is_at_onset(suspect.age_s):
                 weight += 3
             weight += stage - symptom.penalty_for(member.component)

@@ -178,15 +178,15 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
         subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)
     ]
     if unreachable_hosts:
-        other_hosts = by_host.keys() - unreachable_hosts
-        advice = advise_on_silent_hosts(unreachable_hosts, other_hosts, status.term is not None)
+        other_hosts, has_sites = by_host.keys() - unreachable_hosts, status.term is not None
+        advice = advise_on_silent_hosts(unreachable_hosts, other_hosts, has_sites)
         # A remedy that recommends `holdfast apply` gets a --without option for each unreachable host.
         apply_command = " --without ".join((APPLY_REMEDY, *unreachable_hosts))
 
         def adapt_remedy(problem: Problem) -> str:
             if problem.subject.startswith(_HOST_PREFIX):
                 return advice
-            if has_lost_majority(unreachable_hosts, other_hosts):
+            if has_lost_majority(unreachable_hosts, other_hosts, has_sites):
                 return ""
             # A problem without a known remedy is probably caused by the lost host, and will end with the failover.
             return problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND

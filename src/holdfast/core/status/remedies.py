@@ -19,9 +19,9 @@ def advise_on_warning(code: Code) -> str:
     return f"what to do: holdfast runbook {code.name}"
 
 
-def has_lost_majority(silent_hosts: Collection[str], other_hosts: Collection[str]) -> bool:
-    """Return whether too few hosts answer to hold an election. Two hosts hold none."""
-    return len(silent_hosts) >= max(len(other_hosts), 2)
+def has_lost_majority(silent_hosts: Collection[str], other_hosts: Collection[str], has_sites: bool) -> bool:
+    """Return whether too few hosts answer to hold an election. Two hosts hold none, and each site has its own."""
+    return len(silent_hosts) >= max(len(other_hosts), 2) and not (has_sites and other_hosts)
 
 
 def advise_on_silent_hosts(silent_hosts: Collection[str], other_hosts: Collection[str], has_sites: bool) -> str:
@@ -32,7 +32,7 @@ def advise_on_silent_hosts(silent_hosts: Collection[str], other_hosts: Collectio
         return f"no host answers, so check this computer's network first; then {check}"
     if has_sites and len(silent_hosts) > 1:
         return f"{check}; if the site in charge is lost: holdfast site switch SITE --lost OTHER_SITE"
-    if not has_lost_majority(silent_hosts, other_hosts):
+    if not has_lost_majority(silent_hosts, other_hosts, has_sites):
         return f"{check}; if lost for good: holdfast host replace {' '.join(sorted(silent_hosts))}"
     if len(other_hosts) == 1:
         return f"{check}; if lost for good, switch off and run: holdfast restore --survivor {min(other_hosts)}"

@@ -1,15 +1,18 @@
-"""Find out why an application is slow: its requests are queued, or its processes compute or wait for a service.
+"""Find out why an application is slow, redirects or refuses visitors, or gets no background work done.
 
 `holdfast diagnose` reports each possible cause as a `Suspect`.
 """
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from urllib.parse import urlsplit
 
 from holdfast.common.grouping import group_by_key
 from holdfast.core.contract.hooks.inspection import Observation, Stage, Strength, Suspect
 from holdfast.core.contract.hooks.log_templates import mask_values
-from holdfast.core.contract.probes import Answer
+from holdfast.core.contract.probes import Answer, Reading, State
+from holdfast.core.contract.warnings import Code
 
 # A remote server that has not answered for this long counts as delaying a request.
 UNANSWERED_S = 1.0
@@ -20,6 +23,10 @@ IDLE_S = 120.0
 HANGING_S = 5.0
 # A running process counts as busy if it uses at least this share of a processor.
 BUSY_CPU_SHARE = 0.25
+# Workers count as stalled if no job was taken for this long, while this many more arrived in one queue.
+STANDSTILL_S, STALLED_GROWTH = 40.0, 2
+# Workers that use less than this share of a processor are not working on a long job.
+IDLE_CPU_SHARE = 0.03
 # Maps a substring of the kernel function in which workers sleep (their wchan) to a description of their wait.
 _WAIT_DESCRIPTIONS = {
     "nanosleep": "are pausing, perhaps between retries",
@@ -97,13 +104,121 @@ def _find_waits_for_peers(answer: Answer, subject: str, host: str, services: Map
         elif connecting_count:
             count, summary = connecting_count, f"{subject} gets no reply when it connects to {name}"
         else:
-            count, summary = len(waits_s), f"{subject} waits for answers from {name}"
+            # The inspections of the cluster's own services show better whether anybody waits for them.
+            count, summary = len(waits_s) if is_external else 0, f"{subject} waits for answers from {name}"
         if count:
             # A silent connection may be a harmless subscription, so it is strong evidence only if requests wait too.
-            # For the cluster's own services it is always weak evidence, because they have their own inspections.
             are_requests_waiting = max(answer["unserved_s"], default=0) >= UNANSWERED_S
             strength = Strength.SATURATED if is_external and count > 1 and are_requests_waiting else Strength.WEAK
             longest = f", for up to {max(waits_s):.0f} s" if waits_s else ""
             evidence = f"{count} {'connections wait' if count > 1 else 'connection waits'}{longest}"
             command = f"holdfast host exec {host} -- ss -tunpi dst {peer}"
             yield Suspect(strength, summary, (evidence,), command, stage=Stage.OUTSIDE if is_external else None)
+
+
+def read_progress(answer: Answer, application: str, host: str, services: Mapping[str, str]) -> Reading:
+    """Interpret `service/workers.py` as a probe: warn if jobs pile up while the workers do nothing."""
+    waits = [suspect.summary for suspect in _find_worker_waits(answer, host, services)]
+    # A worker that polls may sleep for minutes by design, so it counts only if it waits for somebody.
+    stalls = [
+        f"the workers of {application} make no progress: {'; '.join((text, *waits[:1]))}"
+        for queue, text in _find_standstills(answer)
+        if queue["growth"] >= STALLED_GROWTH and (queue["has_blocking_pops"] or waits)
+    ]
+    facts = {"queued jobs": str(_count_jobs(answer))} if answer["queues"] else {}
+    return Reading(State.OK, facts=facts, warnings={Code.WORKERS_STALLED: stalls[0]} if stalls else {})
+
+
+def read_workers(answer: Answer, application: str, host: str, services: Mapping[str, str]) -> Observation:
+    """Interpret `service/workers.py` as an inspection. The suspects are weak, because workers delay no request."""
+    command = f"holdfast logs --app {application} --host {host}; holdfast app restart frees workers that hang"
+    standstills = (
+        Suspect(Strength.WEAK, f"the workers of {application} are idle: {text}", (), command, queue["still_s"])
+        for queue, text in _find_standstills(answer)
+    )
+    figures = (f"{_count_jobs(answer)} queued jobs",) if _count_jobs(answer) else ()
+    return Observation(figures, (*_find_worker_waits(answer, host, services), *standstills))
+
+
+def _count_jobs(answer: Answer) -> int:
+    return sum(sum(queue["lengths"].values()) for queue in answer["queues"])
+
+
+def _find_standstills(answer: Answer) -> Iterator[tuple[Answer, str]]:
+    """Yield each cache in which jobs wait although this host's workers use no processor, with a description."""
+    if not answer["processes"] or sum(process["cpu"] for process in answer["processes"]) >= IDLE_CPU_SHARE:
+        return
+    for queue in answer["queues"]:
+        if queue["lengths"] and not queue["has_idle_worker"] and queue["still_s"] >= STANDSTILL_S:
+            name, length = Counter(queue["lengths"]).most_common(1)[0]
+            yield queue, f"{length} jobs wait in {mask_values(name)[:40]}, and none is being taken"
+
+
+def _find_worker_waits(answer: Answer, host: str, services: Mapping[str, str]) -> Iterator[Suspect]:
+    """Yield a suspect for each worker or job that has long been waiting for a server outside the cluster."""
+    waiting = group_by_key(
+        ((socket["unit"], socket["peer"]), socket["unanswered_s"])
+        for socket in answer["outgoing"]
+        if socket["peer"] not in services and socket["unanswered_s"] >= STANDSTILL_S
+    )
+    for (unit, peer), waits_s in waiting.items():
+        summary = f"{unit} on {host} waits for an answer from {peer}, which is not one of the cluster's services"
+        evidence = (f"for {max(waits_s):.0f} s; its request seems to have no timeout",)
+        yield Suspect(
+            Strength.WEAK, summary, evidence, f"holdfast host exec {host} -- ss -tnpi dst {peer}", max(waits_s)
+        )
+
+
+def read_answers(answer: Answer, application: str, host: str) -> Observation:
+    """Interpret the visits of `service/answers.py`."""
+    suspects = []
+    for visit in answer["visits"]:
+        if visit["status"] >= 500 or (len(visit["chain"]) == 1 and visit["status"] < 400):
+            # Only other visitors, such as those who have logged in, have the problem.
+            continue
+        explain = _explain_refusal if visit["status"] >= 400 else _explain_redirects
+        suspects.append(explain(visit, application, host))
+    return Observation(suspects=tuple(sorted(suspects, key=lambda suspect: -suspect.strength)[:1]))
+
+
+def _explain_redirects(visit: Answer, application: str, _host: str) -> Suspect:
+    urls = [mask_values(url) for url in visit["chain"]]
+    rules = tuple(f"{place} may do that: {mask_values(text)}" for place, text, _ in visit.get("rules", ())[:2])
+    advice = "check the site's own URL in the application's settings, and its rules for redirects"
+    if visit["ending"] != "loop":
+        is_local = re.match(r"localhost|127\.|0\.0\.0\.0", urlsplit(visit["chain"][-1]).netloc)
+        note = ", which is none of its domains" if visit["ending"] == "other site" else ""
+        summary = f"{application} redirects {' → '.join(urls[:4])}{note}"
+        return Suspect(Strength.DECISIVE if is_local else Strength.SATURATED, summary, rules, advice)
+    repeat = next((index for index, url in enumerate(urls) if url in urls[:index]), len(urls))
+    if any(url.startswith("http:") for url in urls):
+        reason = "it sends visitors to http://, and the edge sends them back: its own URL must begin with https://"
+    elif len({urlsplit(url).netloc for url in visit["chain"]}) > 1:
+        reason = "two settings disagree about the name of the site"
+    elif len(set(visit["chain"])) == 1:
+        reason = "it may not see that the request came over HTTPS: it must trust the header X-Forwarded-Proto"
+    else:
+        reason = "each page sends visitors to the other, as when a login page needs a login, or sessions are lost"
+    summary = f"{application} redirects in a loop: {' → '.join(urls[: min(repeat + 1, 5)])}"
+    return Suspect(Strength.DECISIVE, summary, (reason, *rules), advice)
+
+
+def _explain_refusal(visit: Answer, application: str, host: str) -> Suspect:
+    status, path = visit["status"], urlsplit(visit["chain"][-1]).path
+    summary = f"{application} answers {mask_values(path)} with {status}"
+    rules = sorted(visit.get("rules", ()), key=lambda rule: not rule[2])
+    if rules and status in (401, 403, 410):
+        place, text, is_certain = rules[0]
+        summary += f", {'' if is_certain else 'perhaps '}by the rule at {mask_values(place)}: {mask_values(text)}"
+        advice = "correct or remove that rule; in a folder of uploads, a plugin or a visitor may have written it"
+        return Suspect(Strength.DECISIVE if is_certain else Strength.SATURATED, summary, next_command=advice)
+    if "unreadable" in visit:
+        summary += f": its user may not read {mask_values(visit['unreadable'])} on {host}"
+        return Suspect(Strength.DECISIVE, summary, next_command="correct its owner and its permissions")
+    # A path without an extension is usually a route, and no file.
+    if "missing" in visit and status == 404 and "." in path.rpartition("/")[2]:
+        summary += f": {mask_values(visit['missing'])} does not exist on {host}"
+        advice = "for lost uploads: holdfast restore --missing; otherwise check the release's build and its links"
+        return Suspect(Strength.SATURATED, summary, next_command=advice)
+    title = f": {mask_values(visit['title'])}" if visit["title"] else ""
+    return Suspect(Strength.WEAK, summary + title, next_command=f"holdfast logs --app {application} --level warning")

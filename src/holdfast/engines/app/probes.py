@@ -1,5 +1,6 @@
 """The application's probes: its health path, its home page and its workers."""
 
+import posixpath
 from collections.abc import Callable, Iterator
 from functools import partial
 
@@ -18,7 +19,7 @@ from holdfast.core.contract.probes import (
     http_request,
 )
 from holdfast.core.contract.services import ANY_ANSWER_PATH, TCP_HEALTH
-from holdfast.engines.app.inspection import read_application
+from holdfast.engines.app.inspection import read_answers, read_application, read_progress, read_workers
 from holdfast.engines.app.php import SOCKET_DIR
 from holdfast.engines.app.readings import (
     read_connection,
@@ -36,8 +37,11 @@ from holdfast.engines.app.spec import (
     DEFAULT_HEALTH_PATH,
     AppOptions,
     app_data_dir,
+    app_name,
     app_unit,
+    cache_layers_by_variable,
     current_release,
+    environment_file,
     health_check_host,
     port_of,
     web_unit,
@@ -46,6 +50,8 @@ from holdfast.engines.app.workers import guard_command, guard_unit_name, workers
 
 # The probe of a single instance also queries etcd, which may take two seconds while one of etcd's hosts is down.
 INSTANCE_TIMEOUT_S = LOCAL_REQUEST_TIMEOUT_S + 3
+# The probe of the workers' progress waits for each cache, and then may sample their processes.
+PROGRESS_TIMEOUT_S = 8.0
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -67,6 +73,12 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if options.image:
         collect_dates = Call(f"{__package__}.service.image_age:collect", {"image": current_release(context.layer)})
         reports += (Probe("image", collect_dates, read_image_age),)
+    if options.workers and cache_layers_by_variable(context.spec, context.layer):
+        services = _name_services(context)
+        read = partial(read_progress, application=context.layer.name, host=context.host.name, services=services)
+        reports += (
+            Probe("progress", _collect_workers(context, is_thorough=False), read, timeout_s=PROGRESS_TIMEOUT_S),
+        )
     if options.single:
         return (_instance_probe(context, web_probes[-1]), *reports)
     return (*web_probes, *_worker_probes(context.layer), *reports)
@@ -131,21 +143,62 @@ def _worker_probes(layer: Layer) -> Iterator[Probe]:
 
 
 def inspections(context: Context) -> tuple[Inspection, ...]:
-    """Return the inspection of the application's web server, whatever its runtime."""
-    layer = context.layer
-    options = {
+    """Return the inspections of the application's web server, whatever its runtime, its answers and its workers."""
+    layer, options = context.layer, AppOptions.of(context.layer)
+    subject = {"application": layer.name, "host": context.host.name}
+    server = {
         "units": sorted({app_unit(layer), web_unit(layer)}),
         "port": port_of(layer),
-        "php_socket": f"{SOCKET_DIR}/php.sock" if AppOptions.of(layer).php else "",
+        "php_socket": f"{SOCKET_DIR}/php.sock" if options.php else "",
     }
-    services = {
+    root = posixpath.normpath(posixpath.join(current_release(layer), options.php or options.static))
+    files = {"root": root, "unit": web_unit(layer), "user": app_name(layer)}
+    site = {
+        "urls": (),
+        "home": f"https://{health_check_host(context.spec, layer, context.host)}{options.path}/",
+        "domains": options.domains,
+        "address": context.host.address,
+        "port": port_of(layer),
+        "files": files if options.php or options.static else None,
+    }
+    services = _name_services(context)
+    calls = [
+        (
+            Call(f"{__package__}.service.inspection:collect", server),
+            call_of(read_application, **subject, services=services),
+        ),
+        (Call(f"{__package__}.service.answers:collect", site), call_of(read_answers, **subject)),
+    ]
+    if options.workers or options.schedule:
+        calls.append(
+            (_collect_workers(context, is_thorough=True), call_of(read_workers, **subject, services=services))
+        )
+    return tuple(Inspection(Stage.APPLICATION, collect, read) for collect, read in calls)
+
+
+def _name_services(context: Context) -> dict[str, str]:
+    """Return the name of each of the cluster's services that the application uses, by its ADDRESS:PORT."""
+    return {
         f"{address}:{port}": binding.offer.layer or binding.need.layer or binding.offer.kind
         for binding in context.bindings
         for address in ("127.0.0.1", binding.host.address)
         for port in binding.offer.ports
     }
-    read = call_of(read_application, application=layer.name, host=context.host.name, services=services)
-    return (Inspection(Stage.APPLICATION, Call(f"{__package__}.service.inspection:collect", options), read),)
+
+
+def _collect_workers(context: Context, is_thorough: bool) -> Call:
+    layer = context.layer
+    units = [*workers_by_unit(layer, single=False), *workers_by_unit(layer, single=True)]
+    jobs = [f"{app_name(layer)}-job-{name}.service" for name in AppOptions.of(layer).schedule]
+    # A cache may have two variables.
+    variables = {cache: name for name, cache in cache_layers_by_variable(context.spec, layer).items()}
+    options = {
+        "units": units + jobs if is_thorough else units,
+        "environment_file": environment_file(layer),
+        "variables": sorted(variables.values()) if units else [],
+        "is_thorough": is_thorough,
+    }
+    return Call(f"{__package__}.service.workers:collect", options)
 
 
 def log_files(context: Context) -> tuple[str, ...]:

@@ -56,5 +56,5 @@ def begin_examination(scopes: dict[str, list[Scope]], status: Status, now_s: flo
         traffic=status.traffic,
         silent_hosts=silent_hosts,
         violations=status.violations,
-        has_sites=status.term is not None,
+        has_sites=any(host_scopes[0].has_sites for host_scopes in scopes.values()),
     )

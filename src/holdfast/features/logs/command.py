@@ -33,7 +33,9 @@ def logs(
     ] = "",
     host: Annotated[list[str] | None, typer.Option("--host", help="Only lines of this host.")] = None,
     unit: Annotated[list[str] | None, typer.Option("--unit", help="Only lines of this systemd unit.")] = None,
-    level: Annotated[str, typer.Option("--level", help="Minimum severity: error, warning, …")] = "debug",
+    level: Annotated[
+        str, typer.Option("--level", help="Minimum severity: error, warning, … Includes stack traces.")
+    ] = "debug",
     since: Annotated[str, typer.Option("--since", help="Start: a time, or an age such as 90s, 15m or 3d.")] = "",
     until: Annotated[str, typer.Option("--until", help="End, in the same format as --since.")] = "",
     lines: Annotated[

@@ -2,10 +2,8 @@
 
 from holdfast.cli.page import Line, make_line
 from holdfast.common.text import clean
-from holdfast.core.contract.hooks.logs import LEVELS, LogLine
-
-# As in syslog, a lower level is more severe.
-ERROR_LEVEL, WARNING_LEVEL = LEVELS.index("error"), LEVELS.index("warning")
+from holdfast.core.contract.hooks.logs import LogLine
+from holdfast.features.logs.steps import ERROR_LEVEL, WARNING_LEVEL
 
 
 def log_line(line: LogLine) -> Line:
@@ -17,4 +15,6 @@ def log_line(line: LogLine) -> Line:
         colour = "red"
     elif line.level == WARNING_LEVEL:
         colour = "yellow"
-    return make_line((prefix, "dim"), (clean(line.text), colour), hang=2)
+    # A stack trace keeps its indentation.
+    indent = " " * min(len(line.text) - len(line.text.lstrip()), 8)
+    return make_line((prefix, "dim"), (indent + clean(line.text), colour), hang=2)

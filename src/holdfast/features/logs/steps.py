@@ -5,13 +5,15 @@ have missed recent lines. Without log servers, the journal of every host is sear
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable
+import re
+from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from holdfast.common.event import Event
+from holdfast.common.grouping import group_by_key
 from holdfast.core.cluster import Cluster
-from holdfast.core.contract.hooks.logs import LogLine, LogQuery
+from holdfast.core.contract.hooks.logs import ERROR_PATTERN, LEVELS, TRACE_PATTERN, WARNING_PATTERN, LogLine, LogQuery
 from holdfast.core.design.design import Design
 from holdfast.core.errors import RunError
 from holdfast.core.fleet import Fleet, run_on_hosts
@@ -23,6 +25,10 @@ POLL_INTERVAL_S = 1.0
 MAX_LINES_PER_POLL = 10_000
 # Lines may arrive late, so each poll of `follow_logs` searches this far back.
 REORDER_WINDOW = timedelta(seconds=15)
+# The lines of one stack trace are at most this far apart.
+TRACE_GAP = timedelta(seconds=0.2)
+# As in syslog, a lower level is more severe.
+ERROR_LEVEL, WARNING_LEVEL, INFO_LEVEL, DEBUG_LEVEL = map(LEVELS.index, ("error", "warning", "info", "debug"))
 
 
 async def search_logs(cluster: Cluster, query: LogQuery) -> tuple[LogLine, ...]:
@@ -32,6 +38,50 @@ async def search_logs(cluster: Cluster, query: LogQuery) -> tuple[LogLine, ...]:
 
 
 async def search(
+    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None] | None
+) -> tuple[LogLine, ...]:
+    """Like `search_lines`, but a level also selects lines by their text, and brings their stack traces along."""
+    lines = await search_lines(design, fleet, query, on_event)
+    if not ERROR_LEVEL <= query.level < INFO_LEVEL:
+        return lines
+    pattern = ERROR_PATTERN if query.level == ERROR_LEVEL else f"{ERROR_PATTERN}|{WARNING_PATTERN}"
+    unlabelled = await search_lines(design, fleet, replace(query, level=DEBUG_LEVEL, pattern=pattern), None)
+    heads = sorted(dict.fromkeys((*lines, *unlabelled)), key=lambda line: line.at)[-query.limit :]
+    if not heads:
+        return ()
+    # An error that a word has selected may be the last line of its traceback, so the errors are searched again.
+    around = LogQuery(
+        hosts=query.hosts,
+        units=query.units,
+        since=max(filter(None, (heads[0].at - TRACE_GAP, query.since))),
+        until=heads[-1].at + 4 * TRACE_GAP,
+        limit=MAX_LINES_PER_POLL,
+        pattern=f"{pattern}|{TRACE_PATTERN}",
+    )
+    return add_traces(heads, await search_lines(design, fleet, around, None))
+
+
+def add_traces(heads: Sequence[LogLine], candidates: Sequence[LogLine]) -> tuple[LogLine, ...]:
+    """Return the ``heads``, and the ``candidates`` that their units wrote along with them, at their true levels."""
+    head_set, lines = set(heads), list[LogLine]()
+    all_lines = (*candidates, *head_set.difference(candidates))
+    for unit_lines in group_by_key(((line.host, line.unit), line) for line in all_lines).values():
+        bursts: list[list[LogLine]] = []
+        for line in sorted(unit_lines, key=lambda line: line.at):
+            if not bursts or line.at - bursts[-1][-1].at > TRACE_GAP:
+                bursts.append([])
+            bursts[-1].append(line)
+        lines += (line for burst in bursts if not head_set.isdisjoint(burst) for line in burst)
+    return tuple(map(_with_level_of_text, sorted(lines, key=lambda line: (line.at, line.host))))
+
+
+def _with_level_of_text(line: LogLine) -> LogLine:
+    if re.search(ERROR_PATTERN, line.text):
+        return replace(line, level=min(line.level, ERROR_LEVEL))
+    return replace(line, level=min(line.level, WARNING_LEVEL)) if re.search(WARNING_PATTERN, line.text) else line
+
+
+async def search_lines(
     design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None] | None
 ) -> tuple[LogLine, ...]:
     """Return the newest lines that match a query, oldest first. Raises RunError if no server answers.

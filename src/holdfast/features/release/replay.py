@@ -7,7 +7,7 @@ from dataclasses import replace
 from posixpath import dirname
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import Harm, Request, generalize_path, is_asset
+from holdfast.core.contract.hooks.traffic import ACTION_PATH, Harm, Request, generalize_path, is_asset
 from holdfast.core.status.comparison import MIN_COUNT, NOT_FOUND, Regression, is_mass_loss, slowdown_limit_s
 from holdfast.features.release.service.replay import NO_ANSWER, REQUEST_TIMEOUT_S, Answer
 
@@ -17,11 +17,6 @@ Answers = Mapping[str, Answer]
 MAX_PAGES, MAX_ASSETS = 30, 6
 # The log has "***" in place of a token, and "..." in place of a long path's end.
 _COMPLETE_PAGE = re.compile(r"[\w.-]+/(?!.*(\*\*\*|\.\.\.$|;))[!-~]*", re.ASCII)
-# A GET should change nothing, but paths with these words often do, or have a short token.
-_ACTION = re.compile(
-    r"(?<![a-z])(activate|cancel|confirm|cron|delete|invite|log-?out|purge|remove|sign-?out|unsubscribe|verify)(?![a-z])",
-    re.IGNORECASE,
-)
 _LOST_STATUSES = (401, 403, NOT_FOUND)
 
 
@@ -46,7 +41,7 @@ def choose_pages(requests: Sequence[Request], home: str) -> list[str]:
 
 def _is_replayable(request: Request) -> bool:
     is_page = request.status in (200, 301, 302, 304, 307, 308) and request.duration_s < REQUEST_TIMEOUT_S
-    is_harmless = request.is_anonymous and not _ACTION.search(request.path)
+    is_harmless = request.is_anonymous and not ACTION_PATH.search(request.path)
     return (
         is_page and is_harmless and request.path.startswith("/") and bool(_COMPLETE_PAGE.fullmatch(_page_of(request)))
     )

@@ -135,7 +135,7 @@ def test_two_applications_whose_users_would_be_one_are_refused(design: Design) -
 @pytest.mark.parametrize(
     ("reached", "state", "why"),
     [
-        ((True, True, True), State.STARTING, "11 files are being copied"),
+        ((True, True, True), State.STARTING, "11 files have yet to be copied"),
         ((True, False, False), State.DOWN, "fewer than"),
     ],
 )

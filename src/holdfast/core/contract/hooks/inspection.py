@@ -147,3 +147,4 @@ class Scope:
     services: tuple[str, ...]
     release_links: tuple[str, ...]
     secret_variables: Mapping[str, tuple[str, ...]]
+    has_sites: bool

@@ -21,6 +21,23 @@ SENSITIVE_PATH = (
     # or it has a word such as "reset", so that the next segment may be a token of any length.
     r"|(?i:(?=[^/?]*(?:reset|passw|recover|token)))[^/?]*/[^?])"
 )
+# Programs write errors to their standard output, so the journal gives them the level "info". These patterns find
+# such lines by their text. They are valid for Python, journalctl (PCRE) and the log servers (RE2).
+ERROR_PATTERN = (
+    # A label near the start, as of PostgreSQL, Django, Rails, Laravel, nginx and PHP.
+    r"^.{0,80}?(?:\b(?:ERROR|FATAL|PANIC|CRITICAL|SEVERE)\b|\[(?:error|crit|alert|emerg)\]|(?:Fatal|Parse) error)"
+    r'|\b(?:level|severity)"?[=:] ?"?(?i:error|fatal|critical|panic|50|60)\b'
+    # An exception in Python, Node, Java, Ruby, PHP or Go.
+    r"|^(?:\[[\w-]+\] +)?[\w.:\\]*(?:Error|Exception)(?:$|:| \(| \[| in )|Traceback \(most recent call last\)"
+    r"|\bUncaught |^(?i:error|fatal|panic): |\([\w:]+(?:Error|Exception)\)$"
+)
+WARNING_PATTERN = r'^.{0,80}?(?:\bWARN(?:ING)?\b|\[warn\]|Warning:)|\b(?:level|severity)"?[=:] ?"?(?i:warn|40\b)'
+# A line that continues an error: a frame or source line, a chained exception, or a database's details.
+TRACE_PATTERN = (
+    r"^\s|^#\d+ |^(?:Stack trace:|Caused by|During handling of|The above exception|goroutine \d+ )|:\d+:in [`']"
+    r"|^[\w./*()-]+\(.*\)$|^(?:\w+\.)*[A-Z]\w*[a-z]\w*(?:$|: )|^\[\d+\] .{0,100}\b(?:DETAIL|HINT|CONTEXT|STATEMENT): "
+    r"|^(?:DETAIL|HINT|LINE \d+): "
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +45,7 @@ class LogQuery:
     """A query for the newest ``limit`` lines that meet all conditions. An empty condition matches every line.
 
     - ``words``: the line must contain all of these words.
+    - ``pattern``: a regular expression that the line must match.
     - ``units``: one of these systemd units must have written the line.
     - ``level``: the least severe level to include.
     - ``since`` and ``until``: the range of time, as timezone-aware values.
@@ -40,6 +58,7 @@ class LogQuery:
     since: datetime | None = None
     until: datetime | None = None
     limit: int = 100
+    pattern: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)

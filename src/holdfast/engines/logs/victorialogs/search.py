@@ -40,6 +40,8 @@ def _conditions(query: LogQuery) -> Iterator[str]:
             yield f"{{{name}=~{pattern}}}"
     if query.level < LEAST_SEVERE_LEVEL:
         yield f"level:<={query.level}"
+    if query.pattern:
+        yield f"_msg:~{json.dumps(query.pattern)}"
     for word in query.words:
         # Match the common capitalisations through the index. A case-insensitive search would read every line.
         spellings = list(dict.fromkeys((word, word.capitalize(), word.upper()))) if word.islower() else [word]

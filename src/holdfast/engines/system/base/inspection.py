@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from holdfast.core.contract.hooks.inspection import Observation, Strength, Suspect
+from holdfast.core.contract.hooks.inspection import Observation, Stage, Strength, Suspect
 from holdfast.core.contract.probes import Answer
 
 # Two thresholds for the percentage of time in which processes wait for a resource (pressure stall information).
@@ -18,6 +18,7 @@ SLOW_ROUND_TRIP_MS = 40
 HIGH_LOSS_SHARE = 0.1
 # A program is named as the cause of pressure only if it uses at least this much, in processors, MB or MB/s.
 MIN_CULPRIT_AMOUNT = 0.2
+_DATABASE_PROGRAMS = ("postgres", "mariadbd")
 
 
 class _Resource(NamedTuple):
@@ -87,7 +88,9 @@ def _find_pressure(answer: Answer, host: str) -> Iterator[Suspect]:
             if has_culprit:
                 summary += f"; {_name_process(resource.top_consumer)} {resource.usage_text}"
             command = f"holdfast host exec {host} -- ps -eo pid,unit,pcpu,rss,comm --sort=-{resource.ps_sort_key}"
-            yield Suspect(Strength.SATURATED if is_saturated else Strength.WEAK, summary, next_command=command)
+            stage = Stage.DATABASE if has_culprit and resource.top_consumer["name"] in _DATABASE_PROGRAMS else None
+            strength = Strength.SATURATED if is_saturated else Strength.WEAK
+            yield Suspect(strength, summary, next_command=command, stage=stage)
 
 
 def _find_unit_limits(answer: Answer, host: str) -> Iterator[Suspect]:

@@ -1,0 +1,92 @@
+"""A shop without retries, and its worker: shop.py web|work"""
+
+import os
+import sys
+import tempfile
+import threading
+import time
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.request import urlopen
+
+import psycopg
+import redis
+
+cache = redis.from_url(os.environ["CACHE_URL"])
+SESSIONS = Path("/var/lib/app/sessions")
+
+
+def query(*statements):
+    with psycopg.connect(os.environ["DATABASE_URL"]) as connection:
+        for statement in statements:
+            connection.execute(statement)
+
+
+def leak():
+    while True:
+        try:
+            os.open(os.devnull, os.O_RDONLY)
+        except OSError:
+            time.sleep(0.005)
+
+
+def search():
+    SESSIONS.mkdir(exist_ok=True)
+    tempfile.NamedTemporaryFile(dir=SESSIONS).close()
+
+
+PAGES = {
+    "/orders": lambda _: query(*(f"SELECT sum(id) FROM orders WHERE customer = {number}" for number in range(10))),
+    "/reserve": lambda _: query(*(f"UPDATE stock SET held = held + 1 WHERE id = {number}" for number in (1, 2))),
+    "/search": lambda _: search(),
+    "/receipt": lambda _: cache.rpush("receipts", "order"),
+    "/sql": query,
+    "/printer": lambda url: cache.set("printer", url),
+    "/leak": lambda _: threading.Thread(target=leak, daemon=True).start(),
+}
+
+
+class Shop(BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        status = 200
+        try:
+            PAGES.get(self.path, str)(body)
+        except Exception:
+            self.server.handle_error(self.request, self.client_address)
+            status = 500
+        # A page needs full-size packets, and a health check does not.
+        text = b"ok" if self.path == "/healthz" else os.urandom(3000).hex().encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text)
+
+    def do_POST(self):
+        self.do_GET()
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def get_request(self):
+        try:
+            return super().get_request()
+        except OSError as error:
+            print(f"ERROR: cannot accept a connection: {error}", flush=True)
+            time.sleep(1)
+            raise
+
+
+if sys.argv[1] == "web":
+    Server((os.environ["HOST"], int(os.environ["PORT"])), Shop).serve_forever()
+while True:
+    with suppress(OSError, redis.RedisError):
+        if cache.blpop("receipts", 2):
+            urlopen(cache.get("printer").decode(), b"{}").close()
+        continue
+    time.sleep(1)
