@@ -64,8 +64,8 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Data]:
         ("plain", USER, "deletable", "no versions"),
         ("versioned", USER, "deletable", "may delete them"),
         ("governance", USER, "deletable", "bypass"),
-        ("governance", LIMITED, "locked", "outlive"),
-        ("compliance", USER, "locked", "outlive"),
+        ("governance", LIMITED, "locked", "has expired"),
+        ("compliance", USER, "locked", "has expired"),
         ("denied", LIMITED, "protected", "may not delete"),
     ],
 )
