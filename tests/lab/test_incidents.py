@@ -123,7 +123,7 @@ def test_the_outage_after_an_acknowledged_one_wakes_somebody(watched: Watched) -
     cluster.lab.power_off("b")
     try:
         wait_until("the second message", lambda: watched.told_of_outages()[-1] == "firing", 90, 1)
-        assert not watched.outage(session)["acknowledged"]
+        assert not watched.outage(session)["acknowledged_by"]
         assert "acknowledged" not in cluster.holdfast("alert", "list", "--without", "b").stdout
     finally:
         cluster.power("on", "b")

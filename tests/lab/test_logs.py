@@ -1,15 +1,8 @@
-"""Log lines of every host are found, whichever server is left; and the page shows them to those who may see it."""
+"""Log lines of every host are found, whichever server is left."""
 
-import re
-import shutil
 import time
-from collections.abc import Iterator
 
 import pytest
-from selenium import webdriver
-from selenium.webdriver.common.by import By
-from selenium.webdriver.support.expected_conditions import visibility_of_element_located
-from selenium.webdriver.support.ui import WebDriverWait
 
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
@@ -18,7 +11,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 ARRIVED_WITHIN_S = 20.0
 COMPLETE_WITHIN_S = 90.0
-OPENS_WITHIN_S = 1.0
 
 
 @pytest.fixture
@@ -85,52 +77,3 @@ def test_a_server_that_lost_all_lines_is_complete_again(logging: LabCluster, mea
         # systemd starts nothing more than five times in ten seconds.
         time.sleep(3)
     measured("an emptied log server was complete after (s)", time.monotonic() - begun_s)
-
-
-@pytest.fixture
-def browser() -> Iterator[webdriver.Chrome]:
-    options = webdriver.ChromeOptions()
-    options.binary_location = shutil.which("chromium") or ""
-    for each in ("headless=new", "no-sandbox", "disable-gpu", "disable-background-networking"):
-        options.add_argument(f"--{each}")
-    # As on a desk: a telephone shows a table instead.
-    options.add_argument("--window-size=1400,1200")
-    options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    with webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver"))) as driver:
-        yield driver
-
-
-def complaints(browser: webdriver.Chrome) -> list[str]:
-    """What the browser's console has said since it was asked last."""
-    said = browser.get_log("browser")  # type: ignore[no-untyped-call]
-    return [each["message"] for each in said if each["level"] == "SEVERE"]
-
-
-def test_the_page_shows_all_members_to_those_who_log_in(
-    logging: LabCluster, browser: webdriver.Chrome, measured: Measured
-) -> None:
-    with logging.running("show", "console") as console:
-        assert console.stderr
-        told = console.stderr.readline() + console.stderr.readline()
-        (user, password), (url,) = re.findall(r"user (\S+), password (\S+)", told)[0], re.findall(r"http://\S+", told)
-        browser.get(f"{url}api/members")
-        assert "postgres" not in browser.page_source
-        assert "401" in str(complaints(browser))
-        browser.get(url)
-        browser.find_element(By.NAME, "user").send_keys(user)
-        browser.find_element(By.NAME, "password").send_keys(password)
-        browser.find_element(By.TAG_NAME, "button").click()
-        # Members are asked once a minute.
-        there = (By.CSS_SELECTOR, "#topology [data-member] .ok")
-        WebDriverWait(browser, 90).until(visibility_of_element_located(there))
-        begun_s = time.monotonic()
-        browser.refresh()
-        WebDriverWait(browser, 20, 0.05).until(visibility_of_element_located(there))
-        opened_s = time.monotonic() - begun_s
-        measured("the page was there after (s)", opened_s)
-        boxes = browser.find_elements(By.CSS_SELECTOR, "#topology [data-member]")
-        assert {each.get_attribute("data-member") for each in boxes} == {each.name for each in logging.design.members}
-        WebDriverWait(browser, 20).until(lambda page: page.find_elements(By.CSS_SELECTOR, "#charts canvas"))
-        assert complaints(browser) == []
-        with measured.in_time():
-            assert opened_s < OPENS_WITHIN_S

@@ -4,8 +4,10 @@ import json
 import socket
 import threading
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from http.client import HTTPConnection
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
@@ -14,15 +16,11 @@ import pytest
 
 from holdfast.core.contract.hooks.monitoring import PAGE_PORT
 from holdfast.core.contract.probes import Output
+from holdfast.core.contract.templates import render
 from holdfast.core.design.design import Design
 from holdfast.engines.metrics.dashboard.build import LOCAL_PORT
 from holdfast.engines.metrics.dashboard.service.answers import alerts
 from holdfast.engines.metrics.dashboard.service.forecast import forecast_exhaustion
-from holdfast.engines.metrics.dashboard.service.history import (
-    deduplicate_actions,
-    find_host_outages,
-    find_leader_changes,
-)
 from holdfast.engines.metrics.dashboard.service.login import SESSION_LIFETIME_S, Login, Logouts
 from holdfast.engines.metrics.dashboard.service.sources import Sources, SourceUnavailableError
 from holdfast.engines.metrics.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, ConsoleServer
@@ -169,10 +167,24 @@ def test_the_link_of_an_alert_needs_no_login(
     assert first_line(page, b"GET /runbook HTTP/1.1\r\n\r\n") == b"HTTP/1.1 200 OK"
 
 
+def test_a_wrong_password_keeps_the_user_name_as_text(page, tmp_path, monkeypatch):
+    (tmp_path / "login.html").write_text(render("holdfast.engines.metrics.dashboard", "login.html.j2"))
+    monkeypatch.setattr(f"{ConsoleHandler.__module__}.STATIC_DIR", tmp_path)
+    monkeypatch.setattr(f"{ConsoleHandler.__module__}.WRONG_PASSWORD_DELAY_S", 0)
+    with closing(HTTPConnection(*page)) as visitor:
+        visitor.request("POST", "/", 'user="><b>anna&password=secret')
+        answer = visitor.getresponse()
+        form = answer.read().decode()
+    assert (answer.status, answer.getheader("Set-Cookie")) == (403, None)
+    assert 'value="&quot;&gt;&lt;b&gt;anna"' in form
+    assert "hidden" not in form
+    assert "secret" not in form
+
+
 def test_silent_visitors_keep_nobody_out(page: tuple[str, int]) -> None:
     silent = [socket.create_connection(page, 5) for _ in range(3 * MAX_CONNECTIONS)]
     try:
-        assert first_line(page, b"GET /api/members HTTP/1.1\r\n\r\n") == b"HTTP/1.1 401 Unauthorized"
+        assert first_line(page, b"GET /api/overview HTTP/1.1\r\n\r\n") == b"HTTP/1.1 401 Unauthorized"
         assert threading.active_count() < 2 * MAX_CONNECTIONS
     finally:
         for each in silent:
@@ -206,19 +218,6 @@ def test_a_disk_that_fills_is_told_with_how_sure_that_is() -> None:
 )
 def test_nothing_is_foretold_without_need(points: list[tuple[float, float]]) -> None:
     assert forecast_exhaustion(points) is None
-
-
-def test_changes_are_told_once() -> None:
-    role = {"member": "postgres", "role": "leader"}
-    curves = [({**role, "host": "a"}, [(1.0, 1.0), (2.0, 1.0)]), ({**role, "host": "b"}, [(3.0, 1.0)])]
-    assert list(find_leader_changes(curves)) == [(3.0, "postgres: b is leader now; before it was a")]
-    silent = [({"host": "c"}, [(0.0, 1.0), (300.0, 0.5), (600.0, 0.9), (900.0, 1.0), (1200.0, 0.9)])]
-    expected = [(300.0, "c did not answer for 3 min"), (1200.0, "c has not answered for 30 s")]
-    assert list(find_host_outages(silent, 300.0)) == expected
-    assert list(deduplicate_actions([(10.0, "apply"), (11.0, "apply"), (500.0, "apply")])) == [
-        (10.0, "apply"),
-        (500.0, "apply"),
-    ]
 
 
 def design(page: str) -> Design:

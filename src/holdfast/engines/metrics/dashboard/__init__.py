@@ -1,4 +1,4 @@
-"""dashboard: the web console, a single page that shows the cluster's health, alerts, charts and logs."""
+"""dashboard: the web console, which shows whether customers are served, why not, and alerts, charts and logs."""
 
 from holdfast.core.contract.component import Component, Monitoring
 from holdfast.engines.metrics.dashboard.build import build, declare, place, web_console

@@ -22,6 +22,7 @@ from holdfast.core.contract.parts import (
     value_mark,
 )
 from holdfast.core.contract.programs import LIBRARY, NODE, code_digest_file
+from holdfast.core.contract.sql import database_account
 from holdfast.core.contract.templates import render
 
 NAME = "dashboard"
@@ -30,7 +31,7 @@ LOCAL_PORT = 8442
 FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
 CERTIFICATE, SESSION_KEY_SECRET = f"pki/{NAME}", f"{NAME}/sessions"
-STATIC_FILES = ("index.html", "login.html", "page.css", "page.js")
+STATIC_FILES = ("index.html", "login.html", "page.css", "page.js", "views.js", "charts.js")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -74,6 +75,7 @@ def build(context: Context) -> tuple[Part, ...]:
     host, page = context.host.name, page_of(context.layer)
     return (
         Package("python3"),
+        Package("libjs-bootstrap5"),
         Package("libjs-chart.js"),
         User(NAME),
         Directory(FOLDER),
@@ -128,6 +130,7 @@ def _settings_json(context: Context, page: Page) -> str:
     settings = {
         "cluster": context.spec.name,
         "hosts": {host.name: host.zone for host in context.spec.hosts},
+        "applications": {layer.name: _describe_application(layer.name) for layer in context.spec.of_kind("app")},
         "figures": servers(MetricsStoreTerms),
         "alerts": servers(AlertsTerms),
         "receiver": context.bindings_of(AlertsTerms)[0].offer.terms.receiver,
@@ -140,6 +143,13 @@ def _settings_json(context: Context, page: Page) -> str:
         "sessions": value_mark(SESSION_KEY_SECRET) + context.host.site,
     }
     return json.dumps(settings, indent=1, ensure_ascii=False) + "\n"
+
+
+def _describe_application(name: str) -> dict[str, str]:
+    """Return an application's database, and a regular expression for all of its systemd units."""
+    prefix = "app" if name == "app" else f"app-{name}"
+    units = f"^{prefix}(-(instance|single|scheduler|(worker|job)-.+))?[.]service$"
+    return {"database": database_account(name), "units": units}
 
 
 def _unit_parts(page: Page) -> Iterable[Part]:

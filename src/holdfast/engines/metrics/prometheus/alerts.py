@@ -221,7 +221,13 @@ MONITORING_ALERTS = (
 )
 
 CHARTS = (
-    Chart("Processors", "%", '100 * (1 - avg by (host) (rate(node_cpu_seconds_total{mode="idle"}[$range])))'),
+    # As a share of all measured time. The rate of idle time alone drops around a gap, which would look like work.
+    Chart(
+        "Processors",
+        "%",
+        '100 * sum by (host) (rate(node_cpu_seconds_total{mode!="idle"}[$range])) '
+        "/ sum by (host) (rate(node_cpu_seconds_total[$range]))",
+    ),
     Chart("Memory", "%", "100 * (1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes)"),
     Chart("Disk", "%", f"100 * max by (host) (1 - {_FREE_BYTES} / {_SIZE_BYTES})"),
     Chart("Network", "MB/s", 'sum by (host) (rate(node_network_transmit_bytes_total{device!="lo"}[$range])) / 1e6'),

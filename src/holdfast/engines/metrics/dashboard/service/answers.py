@@ -1,128 +1,108 @@
 """The web console's API. Each function in `API_HANDLERS` serves /api/NAME, where NAME is the function's name."""
 
-import json
+import math
 import time
-from bisect import bisect
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import asdict
 from datetime import datetime
-from typing import Any
 
-from holdfast.core.contract.hooks.traffic import AGES_S, SLUGGISH_S, classify_request, merge_buckets
-from holdfast.core.status.traffic_analysis import assess_traffic
+from holdfast.common.grouping import group_by_key
 from holdfast.engines.metrics.silences import find_acknowledger
 
 from .forecast import HORIZON_DAYS, forecast_exhaustion
-from .history import deduplicate_actions, find_host_outages, find_leader_changes
-from .sources import Sources
+from .history import LEADER_ROLES, deduplicate_actions, find_host_outages, find_leader_changes
+from .overview import JsonObject, describe_alert, overview
+from .parameters import DAY_S, HOUR_S, QueryParameters, read_application, read_period
+from .searches import logs, paths
+from .sources import Sources, SourceUnavailableError
 
-JsonObject = dict[str, Any]
-# The query parameters of a request: "hours", "words", …
-QueryParameters = Mapping[str, str]
-
-HOUR_S, DAY_S = 3600.0, 86400.0
-# The meaning of each value of the metric holdfast_member_state.
-STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
-MAX_CHART_HOURS = 24.0 * 90
-POINTS_PER_CURVE = 240
-SHORTEST_STEP_S, SHORTEST_RANGE_S = 15.0, 60.0
-LOG_FIELDS = ("_time", "host", "unit", "program", "level", "_msg")
-MAX_LOG_LINES, MAX_CHANGES, MAX_REQUEST_GROUPS = 200, 50, 20_000
-# How long a line of the access log takes to reach the log server.
-LOG_DELAY_S = 4.0
-
-
-def members(sources: Sources, _parameters: QueryParameters) -> JsonObject:
-    """Return the state of every host and member, as `holdfast status` does."""
-    by_member: dict[tuple[str, str], JsonObject] = {}
-    for labels, number in sources.samples("holdfast_member_state"):
-        member_name, host = labels["member"], labels["host"]
-        by_member[member_name, host] = {"member": member_name, "host": host, "state": STATES[int(number)]}
-    for name in ("role", "reason", "warning"):
-        for labels, _ in sources.samples(f"holdfast_member_{name}"):
-            if member := by_member.get((labels["member"], labels["host"])):
-                # A member has one series for each of its warnings.
-                text = f"{member[name]}; {labels[name]}" if name == "warning" and name in member else labels[name]
-                member |= {name: text, "remedy": labels.get("remedy", "")}
-    reachable_hosts = {labels["host"] for labels, up in sources.samples('up{job="host"}') if up}
-    zones = sources.settings["hosts"].items()
-    hosts = [{"name": name, "zone": zone, "answers": name in reachable_hosts} for name, zone in zones]
-    return {
-        "cluster": sources.settings["cluster"],
-        "hosts": hosts,
-        "members": [by_member[key] for key in sorted(by_member)],
-    }
-
-
-def requests(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
-    """Return whether each application's requests fail or are slow, judged from the last hour of the edge's log."""
-    now_s = time.time() - LOG_DELAY_S
-    # Request counts by application and age bucket. `AGES_S` has the boundaries of the buckets.
-    counts: dict[str, dict[str, Counter[str]]] = {}
-    groups = f"http.application, http.status, http.seconds:{SLUGGISH_S:g}"
-    # Buckets get wider with age, so older requests can be counted in larger time steps.
-    for period, step_s in (("_time:6m", 2), ("_time:54m offset 6m", 60)):
-        query = (
-            f"{period} file:=http http.application:* -http.mode:* | stats by (_time:{step_s}s, {groups}) count() n"
-        )
-        for row in sources.log_lines(query, MAX_REQUEST_GROUPS):
-            age_s = now_s - parse_timestamp(row["_time"]) - step_s / 2
-            bucket_index = bisect(AGES_S, age_s) - 1
-            if bucket_index >= 0:
-                status, count = int(row["http.status"]), int(row["n"])
-                outcomes = [outcome.name for outcome in classify_request(status, float(row["http.seconds"]))]
-                keys = ("requests", *outcomes, *(f"{outcome}.status {status}" for outcome in outcomes))
-                bucket = counts.setdefault(row["http.application"], {}).setdefault(str(bucket_index), Counter())
-                bucket.update(dict.fromkeys(keys, count))
-    return [
-        assess_traffic(name, now_s, merge_buckets([buckets])).as_json() for name, buckets in sorted(counts.items())
-    ]
+POINTS_PER_CURVE = 360
+# Points lie on multiples of their step, so that a curve keeps its shape from one refresh to the next.
+STEPS_S = (15, 30, 60, 120, 300, 600, 1800, 3600, 3 * 3600, 6 * 3600, 2 * 86400)
+SHORTEST_RANGE_S = 60
+MAX_ACTIONS, MAX_STATEMENTS = 2000, 8
+# The charts whose present values the overview shows for each host.
+USAGE_CHARTS = ("Processors", "Memory", "Disk")
+# Each chart of an application: its title, its unit, and the metric and further labels of each of its curves.
+APPLICATION_CHARTS = (
+    ("Requests", "per second", {"all": ("requests_per_second", "")}),
+    ("Failed requests", "per second", {"failed": ("failures_per_second", "")}),
+    (
+        "Response time",
+        "seconds",
+        {"median": ("response_seconds", 'quantile="0.5"'), "slowest 5 %": ("response_seconds", 'quantile="0.95"')},
+    ),
+)
+# What each engine's backups hold. The other members with backups are named after their database.
+BACKUP_SUBJECTS = {"pgbackrest": "PostgreSQL database", "galera": "MariaDB database", "restic": "Files"}
 
 
 def alerts(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
-    """Return the active alerts. Unacknowledged ones come first, and within each group the urgent ones come first."""
+    """Return the active alerts, the urgent ones first."""
     silences = sources.silences()
     active_alerts = [
-        {
-            "labels": alert["labels"],
-            "what": alert["annotations"]["what"],
-            "remedy": alert["annotations"].get("remedy", ""),
-            "topic": alert["annotations"].get("runbook", "").rpartition(" ")[2],
-            "since": alert["startsAt"],
-            "urgent": alert["labels"].get("severity") == "critical",
-            "acknowledged": bool(acknowledger),
-            "acknowledged_by": acknowledger,
-        }
-        for alert, acknowledger in ((alert, find_acknowledger(alert, silences)) for alert in sources.alerts())
+        describe_alert(alert, alert["startsAt"]) | {"acknowledged_by": find_acknowledger(alert, silences)}
+        for alert in sources.alerts()
     ]
-    return sorted(active_alerts, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
+    return sorted(active_alerts, key=lambda alert: (not alert["urgent"], alert["since"]))
 
 
 def backups(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
-    """Return when the newest backups were made, and when a restore test last passed (the fact "proven")."""
-    by_member: dict[tuple[str, str], JsonObject] = {}
-    for labels, timestamp in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
-        by_member.setdefault((labels["member"], labels["host"]), {"proven": 0.0})[labels["fact"]] = timestamp
+    """Return the times of the newest backup of each kind, and of its last good restore test (the fact "proven")."""
+    # The backups of a dead host still count.
+    query = 'max by (member, fact) (max_over_time(holdfast_member_fact{fact=~"newest_backup|proven"}[1d]))'
+    facts = group_by_key((labels["member"], (labels["fact"], time_s)) for labels, time_s in sources.samples(query))
     return [
-        {"member": member, "host": host, "newest": facts["newest_backup"], "proven": facts["proven"]}
-        for (member, host), facts in sorted(by_member.items())
-        if facts.get("newest_backup")
+        {"what": BACKUP_SUBJECTS.get(member, f"Database {member}"), **dict(times)}
+        for member, times in sorted(facts.items())
+        if dict(times).get("newest_backup")
     ]
 
 
-def changes(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
-    """Return the last week's events, newest first: leader changes, unreachable hosts and operators' commands."""
-    end_s, step_s = time.time(), 300.0
-    week = (end_s - 7 * DAY_S, end_s, step_s)
-    roles = sources.curves("holdfast_member_role", *week)
-    availability = sources.curves('avg_over_time(up{job="host"}[5m])', *week)
-    lines = sources.log_lines("_time:7d program:=holdfast", 500)
-    commands = ((parse_timestamp(line["_time"]), line["_msg"]) for line in lines)
-    events = sorted(
-        (*find_leader_changes(roles), *find_host_outages(availability, step_s), *deduplicate_actions(commands)),
-        reverse=True,
+def usage(sources: Sources, _parameters: QueryParameters) -> JsonObject:
+    """Return how many percent of its processors, memory and disk each host uses."""
+    return {
+        title: {labels["host"]: value for labels, value in sources.samples(expression.replace("$range", "2m"))}
+        for title, _, expression in sources.settings["charts"]
+        if title in USAGE_CHARTS
+    }
+
+
+def background(sources: Sources, parameters: QueryParameters) -> JsonObject:
+    """Return an ``application``'s statements with the most time in a period, and its workers, jobs and queues now."""
+    begin_s, end_s = read_period(parameters)
+    name = read_application(parameters, sources.settings["applications"])
+    period = f"[{math.ceil(end_s - begin_s)}s] @ {end_s:.0f}"
+    account = sources.settings["applications"][name]["database"] if name else ""
+    seconds, calls = (
+        {
+            labels["statement"]: value
+            for labels, value in sources.samples(
+                f'sum by (statement) (increase(holdfast_statement_{unit}_total{{database="{account}"}}{period})) > 0'
+            )
+        }
+        for unit in ("seconds", "calls")
     )
-    return [{"at": timestamp, "what": description} for timestamp, description in events[:MAX_CHANGES]]
+    slowest = sorted(seconds.keys() & calls.keys(), key=lambda text: -seconds[text])[:MAX_STATEMENTS]
+    facts = sources.samples(f'holdfast_member_fact{{member="{name}", fact=~"(worker|job) .+|queued jobs"}}')
+    by_fact = group_by_key((labels["fact"], (labels["host"], value)) for labels, value in facts)
+    return {
+        "statements": [{"statement": text, "seconds": seconds[text], "calls": calls[text]} for text in slowest],
+        "facts": {fact: dict(sorted(values)) for fact, values in by_fact.items()},
+    }
+
+
+def changes(sources: Sources, _parameters: QueryParameters) -> JsonObject:
+    """Return the last week's events, newest first, and the servers whose view of them is missing."""
+    roles, _ = sources.views(f'holdfast_member_role{{role=~"{"|".join(LEADER_ROLES)}"}}')
+    availability, missing_servers = sources.views('up{job="host"}')
+    try:
+        lines = sources.log_lines(f"_time:7d program:=holdfast | sort by (_time) desc limit {MAX_ACTIONS}")
+    except SourceUnavailableError:
+        lines, missing_servers = [], [*missing_servers, "the log server"]
+    commands = ((datetime.fromisoformat(line["_time"]).timestamp(), line["_msg"]) for line in lines)
+    events = (*find_leader_changes(roles), *find_host_outages(availability), *deduplicate_actions(commands))
+    return {"events": [asdict(event) for event in sorted(events, reverse=True)], "missing": missing_servers}
 
 
 def forecasts(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
@@ -146,50 +126,41 @@ def _list_expiring_items(sources: Sources) -> Iterator[JsonObject]:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 
 
-def charts(sources: Sources, parameters: QueryParameters) -> list[JsonObject]:
-    """Return all charts, each with a curve for every host. The parameter ``hours`` says how far back they go."""
-    period_s = min(float(parameters.get("hours", "24")), MAX_CHART_HOURS) * HOUR_S
-    end_s, step_s = time.time(), max(period_s / POINTS_PER_CURVE, SHORTEST_STEP_S)
-    metric_charts = []
-    for title, unit, expression in sources.settings["charts"]:
-        query = expression.replace("$range", f"{max(step_s, SHORTEST_RANGE_S):.0f}s")
-        curves = sources.curves(query, end_s - period_s, end_s, step_s)
-        host_curves = [(labels.get("host", ""), points) for labels, points in curves]
-        metric_charts.append({"title": title, "unit": unit, "curves": host_curves})
-    return [*_request_charts(sources, period_s, step_s), *metric_charts]
+def charts(sources: Sources, parameters: QueryParameters) -> JsonObject:
+    """Return the charts of a period: those of an ``application``, or else those of the hosts.
 
-
-def _request_charts(sources: Sources, period_s: float, step_s: float) -> Iterator[JsonObject]:
-    """Yield the charts of visitors' requests, computed from the edge's log."""
-    if not sources.settings["logs"]:
-        return
-    for title, status_filter in (("Requests", ""), ("Requests that failed", " http.status:>=500")):
-        query = f"_time:{period_s:.0f}s file:=http{status_filter} | stats by (_time:{step_s:.0f}s, host) count() n"
-        curves: dict[str, list[tuple[float, float]]] = {}
-        for row in sources.log_lines(query, POINTS_PER_CURVE * 100):
-            curves.setdefault(row["host"], []).append((parse_timestamp(row["_time"]), int(row["n"]) / step_s))
-        yield {"title": title, "unit": "a second", "curves": sorted(curves.items())}
-
-
-def parse_timestamp(text: str) -> float:
-    """Convert the time of a log line to Unix time."""
-    return datetime.fromisoformat(text).timestamp()
-
-
-def logs(sources: Sources, parameters: QueryParameters) -> list[JsonObject]:
-    """Return the newest log lines that match the parameters ``words``, ``level``, ``host`` and ``hours``.
-
-    ``level`` is a syslog priority. Lines of that priority and more severe ones match.
+    The value at a time covers the ``step`` before it. It is None where nothing was measured.
     """
-    query = [f"_time:{float(parameters.get('hours', '24')):g}h", f"level:<={int(parameters.get('level', '7'))}"]
-    query += [json.dumps(term, ensure_ascii=False) for term in parameters.get("words", "").split()]
-    if host := parameters.get("host"):
-        query.append(f"host:={json.dumps(host)}")
-    lines = sources.log_lines(" ".join(query), MAX_LOG_LINES)
-    return [{name: line.get(name, "") for name in LOG_FIELDS} for line in lines]
+    begin_s, end_s = read_period(parameters)
+    step_s = next(step_s for step_s in STEPS_S if (end_s - begin_s) / step_s <= POINTS_PER_CURVE)
+    name, range_s = read_application(parameters, sources.settings["applications"]), max(step_s, SHORTEST_RANGE_S)
+    definitions = _define_application_charts(name, step_s) if name else sources.settings["charts"]
+    # An average over the step that has not ended yet is right, but a rate would be too low.
+    last_step = math.ceil(min(end_s, time.time()) / step_s) if name else int(min(end_s, time.time()) / step_s)
+    first_step = min(int(begin_s / step_s) + 1, last_step)
+    times_s = [number * step_s for number in range(first_step, last_step + 1)]
+    found_charts = []
+    for title, unit, expression in definitions:
+        curves = sources.curves(expression.replace("$range", f"{range_s}s"), times_s[0], times_s[-1], step_s)
+        values = {labels.get("curve") or labels.get("host", ""): dict(points) for labels, points in curves}
+        filled = {label: [values[label].get(time_s) for time_s in times_s] for label in sorted(values)}
+        found_charts.append({"title": title, "unit": unit, "curves": filled})
+    return {"from": begin_s, "to": end_s, "step": step_s, "times": times_s, "charts": found_charts}
+
+
+def _define_application_charts(name: str, step_s: int) -> Iterator[tuple[str, str, str]]:
+    """Yield the title, unit and expression of each chart. A judge that has stopped still exports its last figures."""
+    is_judging = f"changes(holdfast_judged_time_seconds[{step_s + SHORTEST_RANGE_S}s]) > 0"
+    for title, unit, curves in APPLICATION_CHARTS:
+        expressions = []
+        for label, (metric, labels) in curves.items():
+            average = f'avg_over_time(holdfast_application_{metric}{{application="{name}",{labels}}}[{step_s}s])'
+            curve = f"max({average} and on (host) {is_judging})"
+            expressions.append(f'label_replace({curve}, "curve", "{label}", "", "")')
+        yield title, unit, " or ".join(expressions)
 
 
 API_HANDLERS: Mapping[str, Callable[[Sources, QueryParameters], object]] = {
     f"/api/{handler.__name__}": handler
-    for handler in (members, requests, alerts, backups, changes, forecasts, charts, logs)
+    for handler in (overview, alerts, backups, usage, background, changes, forecasts, charts, logs, paths)
 }

@@ -1,57 +1,115 @@
-"""Recent events in the cluster: leader changes, host outages and operator actions."""
+"""Recent events in the cluster: leader changes, host outages and operator actions.
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
+Each metrics server has its own view: it knows nothing of the time when it was down, and takes the others for dead
+while it is cut off. So events come from the views of all servers together.
+"""
+
+import re
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+from holdfast.common.grouping import group_by_key
+
+from .parameters import DAY_S
 
 # The labels of a metric's series, and its points as (Unix time, value).
 Curve = tuple[Mapping[str, str], Sequence[tuple[float, float]]]
-# An event: its Unix time and its description.
-Event = tuple[float, str]
 DUPLICATE_WINDOW_S = 30.0
-# Roles that only one member holds at a time.
-LEADER_ROLES = ("leader", "primary", "writer", "holder")
+# The roles that only one member holds at a time, and how an event names them.
+LEADER_ROLES = {
+    **{role: f"the {role} of {{member}}" for role in ("leader", "primary", "writer", "instance")},
+    "holder": "the floating address",
+}
+# The value of a series while a server has no sample of it.
+UNOBSERVED = -1.0
+# How long a sample may take to be stored.
+SCRAPE_S = 5
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Event:
+    """Something that happened at the Unix time ``at``. If it has a ``mark``, charts show it under that name."""
+
+    at: float
+    what: str
+    mark: str = ""
+
+
+class View:
+    """The points of the last week at which one server saw a series change, and one point in each hour."""
+
+    def __init__(self, selector: str) -> None:
+        now, before = f"max_over_time({selector}[15s])", f"max_over_time({selector}[15s] offset 15s)"
+        is_unchanged = f"{now} == {before} and on () vector(time() % 3600) != 0"
+        self._expression = f"({now} or {before} * 0 + {UNOBSERVED}) unless ({is_unchanged})"
+        self._points: dict[tuple[tuple[str, str], ...], list[tuple[float, float]]] = {}
+        self._read_until_s = int(time.time() - 7 * DAY_S)
+
+    def catch_up(self, query: Callable[[str], list[Curve]]) -> None:
+        """Read what has happened since the last call, at most a day in each PromQL ``query``."""
+        end_s = int(time.time() - SCRAPE_S)
+        while self._read_until_s < end_s:
+            length_s = min(end_s - self._read_until_s, int(DAY_S))
+            # The steps of a subquery are multiples of its interval, so times do not depend on when they are read.
+            for labels, points in query(f"({self._expression})[{length_s}s:15s] @ {self._read_until_s + length_s}"):
+                self._points.setdefault(tuple(labels.items()), []).extend(points)
+            self._read_until_s += length_s
+
+    def curves(self, is_current: bool) -> list[Curve]:
+        """Return the series. If the view is not current, they end where it was last read."""
+        end = [] if is_current else [(self._read_until_s + 1.0, UNOBSERVED)]
+        return [(dict(labels), [*points, *end]) for labels, points in self._points.items()]
+
+
+def _merge_views(curves: Sequence[Curve]) -> Iterator[tuple[float, dict[str, float]]]:
+    """Yield each time at which a curve has a point, and for every host the highest value that a server saw then."""
+    points = sorted((time_s, index, value) for index, (_, points) in enumerate(curves) for time_s, value in points)
+    latest: dict[int, float] = {}
+    for time_s, simultaneous in groupby(points, key=lambda point: point[0]):
+        latest |= {index: value for _, index, value in simultaneous}
+        by_host = group_by_key((curves[index][0]["host"], value) for index, value in latest.items())
+        yield time_s, {host: max(values) for host, values in by_host.items()}
 
 
 def find_leader_changes(curves: Iterable[Curve]) -> Iterator[Event]:
-    """Yield an event whenever a leader role moved to another host.
-
-    The labels of a curve name a member, a host and a role. Its points are the times at which that host had the role.
-    """
-    timelines: dict[tuple[str, str], dict[float, str]] = {}
-    for labels, points in curves:
-        if labels["role"] in LEADER_ROLES:
-            timeline = timelines.setdefault((labels["member"], labels["role"]), {})
-            timeline |= {time_s: labels["host"] for time_s, _ in points}
-    for (member, role), timeline in timelines.items():
-        for (_, previous_host), (time_s, host) in pairwise(sorted(timeline.items())):
-            if host != previous_host:
-                yield time_s, f"{member}: {host} is {role} now; before it was {previous_host}"
+    """Yield an event whenever a leader role moved. ``curves`` are views of the members' roles."""
+    by_role = group_by_key(((labels["member"], labels["role"]), (labels, points)) for labels, points in curves)
+    for (member, role), role_curves in by_role.items():
+        leader, subject = "", LEADER_ROLES[role].format(member=member)
+        for time_s, values in _merge_views(role_curves):
+            claimants = [host for host, value in values.items() if value == 1]
+            # After a power cut, a host reports its old role until its first health check.
+            if claimants and leader not in claimants:
+                if leader:
+                    yield Event(time_s, f"{subject} moved from {leader} to {min(claimants)}", "failover")
+                leader = min(claimants)
 
 
-def find_host_outages(curves: Iterable[Curve], step_s: float) -> Iterator[Event]:
-    """Yield an event for each outage of a host.
-
-    The value of each point is the fraction of the time step ``step_s`` during which the host answered.
-    """
-    for labels, points in curves:
-        start_s = downtime_s = 0.0
-        for time_s, up_share in points:
-            if up_share < 1 and not start_s:
+def find_host_outages(curves: Iterable[Curve]) -> Iterator[Event]:
+    """Yield an event for each time that no server reached a host. ``curves`` are views of ``up``."""
+    for host, host_curves in group_by_key((labels["host"], (labels, points)) for labels, points in curves).items():
+        has_answered, start_s, value = False, 0.0, UNOBSERVED
+        for time_s, values in _merge_views(host_curves):
+            value = values[host]
+            if value == 0 and has_answered and not start_s:
                 start_s = time_s
-            downtime_s += (1 - up_share) * step_s
-            if up_share == 1 and start_s:
-                yield start_s, f"{labels['host']} did not answer for {format_outage_duration(downtime_s)}"
-                start_s = downtime_s = 0.0
+            elif value == 1:
+                if start_s:
+                    yield Event(start_s, f"{host} did not answer for {format_outage_duration(time_s - start_s)}")
+                has_answered, start_s = True, 0.0
         if start_s:
-            yield start_s, f"{labels['host']} has not answered for {format_outage_duration(downtime_s)}"
+            yield Event(start_s, f"{host} stopped answering")
 
 
-def deduplicate_actions(actions: Iterable[Event]) -> Iterator[Event]:
+def deduplicate_actions(actions: Iterable[tuple[float, str]]) -> Iterator[Event]:
     """Yield each operator action once, although every host logs it."""
     last_seen_s: dict[str, float] = {}
     for time_s, text in sorted(actions):
         if time_s - last_seen_s.get(text, float("-inf")) > DUPLICATE_WINDOW_S:
-            yield time_s, text
+            command = re.search(r"'holdfast (release|rollback|apply|switchover)(?! --rehearse)\b", text)
+            yield Event(time_s, text, command[1] if command else "")
         last_seen_s[text] = time_s
 
 

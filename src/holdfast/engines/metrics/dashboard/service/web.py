@@ -1,5 +1,6 @@
 """The console's HTTP server: the login form, the page, and its data as JSON."""
 
+import html
 import json
 import re
 import ssl
@@ -22,11 +23,16 @@ from .login import Login
 from .sources import Sources, SourceUnavailableError
 
 STATIC_DIR = Path("/usr/local/lib/holdfast/dashboard")
+LIBRARY_DIR = Path("/usr/share/javascript")
 STATIC_FILES = {
     "/page.js": (STATIC_DIR / "page.js", "text/javascript"),
+    "/views.js": (STATIC_DIR / "views.js", "text/javascript"),
+    "/charts.js": (STATIC_DIR / "charts.js", "text/javascript"),
     "/page.css": (STATIC_DIR / "page.css", "text/css"),
     "/topology.svg": (Path("/etc/dashboard/topology.svg"), "image/svg+xml"),
-    "/chart.js": (Path("/usr/share/javascript/chart.js/chart.min.js"), "text/javascript"),
+    "/bootstrap.css": (LIBRARY_DIR / "bootstrap5/css/bootstrap.min.css", "text/css"),
+    "/chart.js": (LIBRARY_DIR / "chart.js/chart.min.js", "text/javascript"),
+    "/annotation.js": (LIBRARY_DIR / "chartjs-plugin-annotation/chartjs-plugin-annotation.min.js", "text/javascript"),
 }
 HEADERS = {
     "Cache-Control": "no-store",
@@ -40,8 +46,6 @@ RUNBOOK_HEADERS = {
     "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'",
 }
 COOKIE = "holdfast"
-# The query string of the login page after a wrong password.
-WRONG_PASSWORD_QUERY = "wrong"  # noqa: S105
 LOGOUT_INCOMPLETE = (
     b"You are logged out on this host. The other hosts could not be told, because no alert server answers. "
     b"Reload this page when one is back."
@@ -57,6 +61,14 @@ MAX_CONNECTIONS = 24
 def _parse_form(text: str) -> dict[str, str]:
     """Return the first value of each field in a query string or a form."""
     return {name: values[0] for name, values in parse_qs(text).items()}
+
+
+def _parse_labels(text: str) -> dict[str, str]:
+    """Parse the labels of an alert. Raises ValueError."""
+    labels = json.loads(text)
+    if not isinstance(labels, dict) or not all(isinstance(value, str) for value in labels.values()):
+        raise ValueError("expected the labels of an alert, as a JSON object of texts")
+    return labels
 
 
 class ConsoleServer(ThreadingHTTPServer):
@@ -105,13 +117,13 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         """Serve the page, its files and its data to logged-in users, and the login form to others."""
         ConsoleHandler.last_request_s = time.monotonic()
         url, user = urlsplit(self.path), self._authenticate()
-        if url.path == "/page.css":
+        if url.path in ("/page.css", "/bootstrap.css"):
             self._send_file(*STATIC_FILES[url.path])
         elif url.path == "/runbook":
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._send(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
         elif not user and url.path == "/":
-            self._send_login_form(show_error=url.query == WRONG_PASSWORD_QUERY)
+            self._send_login_form(HTTPStatus.OK)
         elif not user:
             self._send(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":
@@ -124,7 +136,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             self._send(HTTPStatus.NOT_FOUND)
 
     def do_POST(self) -> None:
-        """Log in or out, or acknowledge an alert."""
+        """Log in or out, acknowledge an alert, or undo that."""
         ConsoleHandler.last_request_s = time.monotonic()
         size = self.headers.get("Content-Length", "")
         if not CONTENT_LENGTH_PATTERN.fullmatch(size):
@@ -132,23 +144,30 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             self._send(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
             return
         body = self.rfile.read(int(size)).decode(errors="replace")
-        if self.path == "/login":
-            form = _parse_form(body)
-            session = self.login.create_session(form.get("user", ""), form.get("password", ""))
-            if not session:
-                time.sleep(WRONG_PASSWORD_DELAY_S)
-            self._redirect_to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
+        is_json = self.headers.get_content_type() == "application/json"
+        # The form is sent to the page's own address, so that the browser keeps the rest of an alert's link.
+        if self.path in ("/", "/login"):
+            self._log_in(_parse_form(body))
         elif self.path == "/logout":
             self._log_out()
         elif not (user := self._authenticate()):
             self._send(HTTPStatus.UNAUTHORIZED)
-        elif self.path == "/api/acknowledge" and self.headers.get_content_type() == "application/json":
-            self._send_json(lambda: self.sources.add_note(ACKNOWLEDGED, json.loads(body), user))
+        elif self.path == "/api/acknowledge" and is_json:
+            self._send_json(lambda: self.sources.add_note(ACKNOWLEDGED, _parse_labels(body), user))
+        elif self.path == "/api/unacknowledge" and is_json:
+            self._send_json(lambda: self.sources.remove_notes(ACKNOWLEDGED, _parse_labels(body)))
         else:
             self._send(HTTPStatus.NOT_FOUND)
 
     def log_message(self, *_args: object) -> None:
         """Log no requests, for the users' privacy."""
+
+    def _log_in(self, form: Mapping[str, str]) -> None:
+        if session := self.login.create_session(form.get("user", ""), form.get("password", "")):
+            self._redirect_to_page(session)
+        else:
+            time.sleep(WRONG_PASSWORD_DELAY_S)
+            self._send_login_form(HTTPStatus.FORBIDDEN, form.get("user", ""))
 
     def _log_out(self) -> None:
         try:
@@ -156,7 +175,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         except SourceUnavailableError:
             self._send(HTTPStatus.BAD_GATEWAY, LOGOUT_INCOMPLETE, {"Content-Type": "text/plain"})
         else:
-            self._redirect_to_page("", "")
+            self._redirect_to_page("")
 
     def _authenticate(self) -> str:
         return self.login.verify_session(self._read_session())
@@ -168,17 +187,18 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             return ""
         return cookies[COOKIE].value if COOKIE in cookies else ""
 
-    def _redirect_to_page(self, session: str, query: str) -> None:
+    def _redirect_to_page(self, session: str) -> None:
         secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""
-        cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}"
-        self._send(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
+        # With Strict, the link in an alert would ask for the password each time. No GET changes anything.
+        cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Lax{secure}"
+        self._send(HTTPStatus.SEE_OTHER, headers={"Location": "/", "Set-Cookie": cookie})
 
-    def _send_login_form(self, show_error: bool) -> None:
-        text = (STATIC_DIR / "login.html").read_bytes()
-        if show_error:
+    def _send_login_form(self, status: HTTPStatus, user: str = "") -> None:
+        text = (STATIC_DIR / "login.html").read_text()
+        if status is HTTPStatus.FORBIDDEN:
             # The form always contains the error message, in a hidden element.
-            text = text.replace(b" hidden>", b">")
-        self._send(HTTPStatus.OK, text, {"Content-Type": "text/html"})
+            text = text.replace(" hidden>", ">").replace('value="" autofocus', f'value="{html.escape(user)}"')
+        self._send(status, text.encode(), {"Content-Type": "text/html"})
 
     def _send_file(self, path: Path, content_type: str) -> None:
         self._send(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
@@ -188,8 +208,10 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             status, payload = HTTPStatus.OK, get_payload()
         except SourceUnavailableError as error:
             status, payload = HTTPStatus.BAD_GATEWAY, {"error": str(error)}
-        except (ValueError, KeyError) as error:
-            status, payload = HTTPStatus.BAD_REQUEST, {"error": repr(error)}
+        except ValueError as error:
+            status, payload = HTTPStatus.BAD_REQUEST, {"error": str(error)}
+        except KeyError as error:
+            status, payload = HTTPStatus.BAD_REQUEST, {"error": f"{error} is unknown"}
         self._send(status, json.dumps(payload).encode(), {"Content-Type": "application/json"})
 
     def _send(self, status: HTTPStatus, body: bytes = b"", headers: Mapping[str, str] = HEADERS) -> None:
