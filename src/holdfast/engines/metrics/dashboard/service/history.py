@@ -37,7 +37,7 @@ class Event:
     mark: str = ""
 
 
-class View:
+class ServerView:
     """The points of the last week at which one server saw a series change, and one point in each hour."""
 
     def __init__(self, selector: str) -> None:

@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 
 from holdfast.engines.metrics.silences import JsonObject, find_notes, make_note
 
-from .history import Curve, View
+from .history import Curve, ServerView
 
 # The timeout for connecting is short, so that a dead server is skipped quickly. The timeout for the answer is longer,
 # because a query may read much data.
@@ -44,7 +44,7 @@ class Sources:
         # When each server was found unreachable, on the monotonic clock. These servers are tried last.
         self._unreachable: dict[str, float] = {}
         # By selector and server.
-        self._views: dict[str, dict[str, View]] = {}
+        self._views: dict[str, dict[str, ServerView]] = {}
         self._views_lock = threading.Lock()
 
     def samples(self, expression: str) -> list[Sample]:
@@ -69,7 +69,7 @@ class Sources:
         return [(dict(labels), sorted(points.items())) for labels, points in merged.items() if points]
 
     def views(self, selector: str) -> tuple[list[Curve], list[str]]:
-        """Return the curves of every server's `View` of some series, and the hosts whose view is missing.
+        """Return the curves of every server's `ServerView` of some series, and the hosts whose view is missing.
 
         For a server that does not answer, its earlier answers count. Raises SourceUnavailableError if none answers.
         """
@@ -78,7 +78,9 @@ class Sources:
             views[server].catch_up(lambda query: self._query_curves(server, "query", query=query))
 
         with self._views_lock:
-            views = self._views.setdefault(selector, {server: View(selector) for server in self.settings["figures"]})
+            views = self._views.setdefault(
+                selector, {server: ServerView(selector) for server in self.settings["figures"]}
+            )
             current = self._ask_each("figures", catch_up)
             curves = {server: view.curves(server in current) for server, view in views.items()}
         missing_hosts = [server.partition(":")[0] for server in views if server not in current and not curves[server]]
