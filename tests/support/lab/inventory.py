@@ -19,8 +19,9 @@ HOME = Path("/var/lib/holdfast")
 OWN_FOLDERS = (HOME, Path("/etc/holdfast"), Path("/usr/local/lib/holdfast"), Path("/var/lib/galera-archive"))
 # Where programs of components keep their notes.
 NOTES = ("lib/*/*.json", "lib/*/*/*.json", "spool/*/*.json", "spool/*/*/*.json")
-# What nobody relies on: drafts that never got their name, locks, bytecode, and the words that a patch has said.
-SCRATCH = re.compile(r"/\.|\.new$|\block$|/__pycache__/|/patch/(log$|download/)")
+# Nobody relies on the contents of these: drafts that never got their name, locks, the marker of a restore, bytecode,
+# and the words that a patch has said.
+SCRATCH = re.compile(r"/\.|\.new$|\block$|/restoring-[^/]+$|/__pycache__/|/patch/(log$|download/)")
 
 
 def files(folder: Path) -> Iterator[Path]:
