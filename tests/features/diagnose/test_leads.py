@@ -258,3 +258,10 @@ def test_finding_nothing_says_what_was_examined(design):
     text = screen(status_of(design, None), examine(design, None))
     assert "No problem was found" in text
     assert "Examined: the recent requests of app; the health of" in text
+
+
+@pytest.mark.parametrize("component", ["firewall", "pgbackrest"])
+def test_a_sick_member_that_serves_no_request_does_not_hide_an_error(design, component):
+    readings = {Member(component, "a"): Reading(State.DOWN, reason="it is off")}
+    assert "no order" in name_cause(examine(design, ERRORS, logs=[APP_ERROR], readings=readings))
+    assert "it is off" in name_cause(examine(design, None, readings=readings))

@@ -229,10 +229,20 @@ def _weigh_member(symptom: Symptom, examination: Examination, member: Member, re
     # The edge, applications and routers also fail whenever a service that they depend on fails, so their failure
     # counts as independent only if a cause was found on their host.
     is_independent = reading.has_cause or ((stage > Stage.ROUTER or place.is_dcs) and not has_lost_peer)
+    is_path_healthy = all(
+        peer.state is State.OK or symptom.stage_of(other.component) is Stage.HOST
+        for other, peer in examination.members
+    )
+    if symptom.onset_age_s and not place.is_vital:
+        # No request depends on backups or metrics.
+        return UNUSUAL
     if not (is_certain and is_independent):
         # An application or edge that is degraded, but not down, usually has a fault of its own.
         is_own_fault = is_certain and stage <= Stage.APPLICATION and reading.state is State.DEGRADED
         weight = NEW_ERROR if is_own_fault else EFFECT
+    elif stage is Stage.HOST and symptom.onset_age_s and is_path_healthy:
+        # A fault of the system, such as a missing firewall, that no service on the path of requests has noticed.
+        weight = EFFECT + stage
     elif has_healthy_leader and symptom.onset_age_s and not _has_failed_at_onset(symptom, examination, member):
         # The component still has a healthy leader, so this member's failure hardly affects requests.
         weight = EFFECT + stage
