@@ -27,8 +27,8 @@ _SECRET_IN_TEXT = re.compile(
             # An assignment, or an option of a command.
             rf"(?i:(password|passwd|_pwd|secret|token|(api|secret|access)[_-]?key)=){_LITERAL_START}",
             rf" --(password|secret|token|api-key) {_LITERAL_START}",
-            rf"\bcurl .*(-u|--user) [^\s:]+:{_LITERAL_START}",
-            r"\b(mysql|maria)\w* (.* )?-p'?\w",
+            rf"\bcurl .{{,500}}(-u|--user) [^\s:]+:{_LITERAL_START}",
+            r"\b(mysql|maria)\w* (.{,500} )?-p'?\w",
             # A private key, or a token of Stripe, GitHub, GitLab, Slack or DigitalOcean.
             r"PRIVATE KEY-----",
             r"\b([sr]k_live_|ghp_|github_pat_|glpat-|xox[bp]-|dop_v1_)\w|hooks\.slack\.com/services/",
