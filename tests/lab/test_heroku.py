@@ -22,7 +22,7 @@ VARIABLES = "TITLE=Diary\nDATABASE_URL=postgres://old:old@old.invalid/old\nREDIS
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     project = shutil.copytree(DATA / "heroku", tmp_path_factory.mktemp("project") / "diary")
-    subprocess.run((*CLI, "init", ADDRESS), cwd=project, stdin=subprocess.DEVNULL, check=True)
+    subprocess.run((*CLI, "init", ADDRESS, "--env", "TITLE"), cwd=project, stdin=subprocess.DEVNULL, check=True)
     spec = (project / "cluster.yaml").read_text().replace("source: .\n", "source: heroku\n")
     with own_cluster(tmp_path_factory, "diary", spec, "heroku") as made:
         yield made

@@ -11,16 +11,17 @@ from holdfast.features.init.project.steps import plan_project, recognise_project
 
 FILE = Path("cluster.yaml")
 DJANGO = {
-    "manage.py": "import django, os\nos.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'\nopen('ran', 'w')",
+    "manage.py": "import django, os\nos.environ['DJANGO_SETTINGS_MODULE'] = 'shop.settings'\nos.mknod('ran')",
     "shop/wsgi.py": "",
     "shop/settings.py": "INSTALLED_APPS = ['django.contrib.staticfiles']\nMEDIA_ROOT = BASE_DIR / 'photos'\n"
-    "TITLE = env('TITLE')\nTOKEN = env('PAY_TOKEN')\nCOLOUR = env('COLOUR', default='red')\nENGINE = 'sqlite3'",
+    "COLOUR = env('COLOUR', default='red')\nENGINE = 'sqlite3'",
     "requirements.txt": "Django==5.1\nPillow==11.0.0\n",
-    ".env.example": "TITLE=Shop\nPAY_TOKEN=example-token\n",
+    ".env.example": "COLOUR=blue\n",
 }
 NODE = {"package.json": '{"scripts": {"start": "nodemon app.js"}, "dependencies": {"pg": "8"}}'}
 LARAVEL = {"artisan": "", "composer.json": "{}", "public/index.php": "", ".env.example": "DB_CONNECTION=mysql"}
-NODE_WITH_DATABASE = NODE | {"app.js": "process.env.DATABASE_URL"}
+SERVER = "connect(process.env.DATABASE_URL); query('CREATE TABLE IF NOT EXISTS a ()'); app.listen(process.env.PORT)"
+NODE_WITH_DATABASE = NODE | {"app.js": SERVER}
 
 
 def write_files(folder: Path, texts: Mapping[str, str]) -> None:
@@ -37,7 +38,7 @@ def make_plan(folder: Path, texts: Mapping[str, str], **answers: str) -> Plan:
 
 
 def list_doubts(plan: Plan) -> list[str]:
-    return [question.option for question in plan.open_questions if question.doubt]
+    return [question.option for question in plan.doubts]
 
 
 def read_layers() -> dict[str, Any]:

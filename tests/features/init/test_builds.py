@@ -169,7 +169,11 @@ def test_a_dockerfile_that_is_not_for_production_is_not_used(tmp_path, files):
             {"image": "build/Dockerfile", "build_context": ""},
             [],
         ),
-        ({"Dockerfile": "FROM a AS prod\nCOPY . .\nEXPOSE 80\nFROM prod AS dev"}, {"build_target": "prod"}, []),
+        (
+            {"Dockerfile": "FROM a AS prod\nCOPY . .\nEXPOSE 80\nCMD a\nFROM prod AS dev"},
+            {"build_target": "prod"},
+            [],
+        ),
         ({"Dockerfile.worker": IMAGE}, {"image": "Dockerfile.worker"}, ["dockerfile"]),
         ({"a/Dockerfile": IMAGE, "b/Dockerfile": IMAGE}, {"image": "a/Dockerfile"}, ["dockerfile"]),
         ({"api/Dockerfile": IMAGE, "api/go.mod": "module a"}, {"build_context": "api"}, ["dockerfile"]),

@@ -5,7 +5,7 @@ import pytest
 from holdfast.common.errors import Exit, KnownError
 from holdfast.features.init.project import folder
 from tests.support.cli import Desk
-from tests.support.init_projects import DJANGO, list_doubts, make_plan, read_layers, write_files
+from tests.support.init_projects import DJANGO, FILE, list_doubts, make_plan, read_layers, write_files
 
 DOCKERFILE = "FROM a\nWORKDIR /srv\nCOPY . .\nEXPOSE 3000\nCMD serve\n"
 IMAGE = {"Dockerfile": DOCKERFILE}
@@ -19,9 +19,9 @@ def desk(tmp_path, monkeypatch, capsys):
     return Desk(tmp_path, monkeypatch, capsys)
 
 
-def init(desk, files):
+def init(desk, files, *words):
     write_files(desk.folder, files)
-    code, printed, said = desk.holdfast("init")
+    code, printed, said = desk.holdfast("init", *words)
     return code, " ".join((printed + said).split())
 
 
@@ -33,10 +33,20 @@ def test_a_guessed_name_for_a_published_image_does_not_end_well(desk):
 
 def test_a_site_that_compose_builds_gets_what_its_sample_asks_for(desk):
     sample = "JWT_SECRET=\nBASE_URL=http://localhost\nSMTP_HOST=\nDATABASE_URL=a"
-    code, output = init(desk, IMAGE | {"compose.yaml": BUILT, ".env.example": sample})
+    code, output = init(desk, IMAGE | {"compose.yaml": BUILT, ".env.example": sample, "Procfile": ""})
+    assert (code, "for SMTP_HOST." in output, FILE.exists()) == (Exit.UNFIT, True, False)
+    assert init(desk, {}, "--env", "SMTP_HOST=mail.test", "--before-release", "setup")[0] == Exit.OK
     web = read_layers()["web"]
-    assert (code, web["secrets"], web["environment"]["BASE_URL"]) == (Exit.OK, ["JWT_SECRET"], "https://10.77.0.100")
-    assert "secret set: SMTP_HOST" in output
+    assert (web["secrets"], web["environment"]["BASE_URL"]) == (["JWT_SECRET"], "https://10.77.0.100")
+    assert (web["environment"]["SMTP_HOST"], web["before_release"]) == ("mail.test", "setup")
+
+
+def test_a_site_that_compose_builds_keeps_sqlite_on_one_server(desk):
+    files = {"compose.yaml": "services: {web: {build: ., ports: [80], volumes: ['a:/data'], tmpfs: /run}}"}
+    files |= {"a.py": "import sqlite3\nmigrate()", "Dockerfile": f"{DOCKERFILE}CMD python a.py"}
+    assert (init(desk, files)[0], init(desk, {}, "--uploads", "/data")[0]) == (Exit.UNFIT, Exit.OK)
+    web = read_layers()["web"]
+    assert (web["volumes"], web["hosts"]) == ({"/data": "local", "/run": "temporary"}, ["a"])
 
 
 @pytest.mark.parametrize(("line", "code"), [("# rails db:migrate", Exit.UNFIT), ("rails db:migrate", Exit.OK)])
@@ -90,19 +100,9 @@ def test_sqlite_without_a_folder_is_an_obstacle(tmp_path, files):
 
 
 def test_the_volumes_of_the_published_image_are_the_guess(tmp_path):
-    text = "services:\n  web: {image: web, volumes: ['./a:/data', './a.ini:/a.ini']}\n"
-    plan = make_plan(tmp_path, IMAGE | {"compose.yaml": text + "  db: {image: redis, volumes: ['b:/b']}"})
+    text = "docker run -v ./a:/data -v ./a.ini:/a.ini -v db:/var/lib/mysql web"
+    plan = make_plan(tmp_path, IMAGE | {"README.md": text})
     assert (plan.app["volumes"], "uploads" in list_doubts(plan)) == ({"/data": "shared"}, True)
-
-
-def test_the_rest_of_somebody_elses_account_is_not_copied(tmp_path):
-    sample = "FORUM_ID=75\nFORUM_SECRET=a\nSTRIPE_SKEY=sk_test_1\nQUEUE_HOST=localhost\nQUEUE_PORT=1025\nSITE_TITLE=A"
-    assert make_plan(tmp_path, IMAGE | {".env.example": sample}).environment == {"SITE_TITLE": "A"}
-
-
-def test_a_secret_that_only_the_code_names_is_listed(tmp_path):
-    plan = make_plan(tmp_path, IMAGE | {"main.go": 'os.Getenv("SHARED_SECRET"); os.Getenv("COLOUR")'})
-    assert plan.to_do[0].endswith("secret set: SHARED_SECRET.")
 
 
 def test_spring_gets_the_profile_and_the_url_of_its_database(tmp_path):
@@ -111,15 +111,9 @@ def test_spring_gets_the_profile_and_the_url_of_its_database(tmp_path):
         "src/main/resources/application.properties": "spring.profiles.active=h2,jpa\n",
         "src/main/resources/application-mysql.properties": "url=${MYSQL_URL:jdbc:mysql://localhost/a}",
     }
-    environment = make_plan(tmp_path, files).environment
-    assert environment["SPRING_PROFILES_ACTIVE"] == "jpa,mysql"
-    assert environment["MYSQL_URL"].startswith("jdbc:mariadb://")
-
-
-def test_settings_that_spring_requires_are_listed(tmp_path):
-    code = "".join(f'@Validated\n@ConfigurationProperties(prefix = "shop.{name}")' for name in ("mail", "tax"))
-    files = {"pom.xml": "", "A.java": code, "src/main/resources/application.properties": "shop.tax.rate=1"}
-    assert [sentence.split()[-1] for sentence in make_plan(tmp_path, files).to_do] == ["SHOP_MAIL_*."]
+    plan = make_plan(tmp_path, files)
+    assert "require SPRING_PROFILES_ACTIVE" in plan.questions["env"].doubt
+    assert plan.environment["MYSQL_URL"].startswith("jdbc:mariadb://")
 
 
 def test_a_php_site_gets_its_own_package_manager(tmp_path):

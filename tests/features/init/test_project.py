@@ -26,16 +26,16 @@ from tests.support.init_projects import (
 )
 
 WORDPRESS = {"wp-settings.php": "", "index.php": "", "wp-config.php": "<?php $table_prefix = 'old_';"}
-PHP = {"index.php": "<?php new PDO('pgsql:' . parse_url(getenv('DATABASE_URL'))); session_start();"}
+PHP = {"index.php": "<?php new PDO('pgsql:' . parse_url(getenv('DATABASE_URL'))); session_start(); migrate();"}
 NODE_WITH_DATA = {
     "package.json": '{"scripts": {"start": "node app.js"}}',
-    "app.js": "save(path.join(ROOT, 'server-data')); socket.on('data', f)",
+    "app.js": "save(path.join(ROOT, 'server-data')); socket.on('data', f); listen(env.PORT)",
     "server-data/.gitignore": "*.json",
     "server-data/board.json": "{}",
     ".gitignore": "/data\npg_data/\n",
 }
 DOCKERFILE = {
-    "Dockerfile": "FROM a\nEXPOSE 1\nFROM b\nCOPY . .\nENV PORT=8080\nEXPOSE ${PORT}\nVOLUME /data\n",
+    "Dockerfile": "FROM a\nEXPOSE 1\nFROM b\nCOPY . .\nENV PORT=8080\nEXPOSE ${PORT}\nVOLUME /data\nCMD a\n",
     "Cargo.toml": "[dependencies]\naxum = '1'",
 }
 COMPOSE = DOCKERFILE | {"compose.yaml": "services:\n  web: {build: ., ports: ['80:8080']}\n"}
@@ -46,11 +46,11 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return Desk(tmp_path, monkeypatch, capsys)
 
 
-def test_django_gets_an_overlay_and_the_variables_that_it_requires(tmp_path: Path) -> None:
-    plan = make_plan(tmp_path, DJANGO)
+def test_django_gets_an_overlay_and_placeholders_for_its_build(tmp_path: Path) -> None:
+    plan = make_plan(tmp_path, DJANGO | {"shop/pay.py": "env('PAY_TOKEN'), env('DB_PORT')"}, env="PAY_TOKEN")
     assert plan.app["requirements"] == ["requirements.txt", "gunicorn", "whitenoise", "psycopg2-binary"]
-    assert (plan.environment["TITLE"], "COLOUR" in plan.environment) == ("Shop", False)
-    assert (plan.secrets, plan.app["files"], plan.exclude) == (["SECRET_KEY", "PAY_TOKEN"], ["media"], ["/photos"])
+    assert (plan.secrets, plan.app["files"], plan.exclude) == (["SECRET_KEY"], ["media"], ["/photos"])
+    assert {"SECRET_KEY=-", "PAY_TOKEN=-", "DB_PORT=1", "collectstatic"} < set(plan.app["build"][0].split())
     assert "from shop.settings import *" in plan.new_files["holdfast_settings.py"]
     compile(plan.new_files["holdfast_settings.py"], "holdfast_settings.py", "exec")
 
@@ -71,27 +71,25 @@ def test_django_with_an_empty_settings_package_runs_with_its_base_settings(tmp_p
     assert "from shop.settings.base import *" in make_plan(tmp_path, files).new_files["holdfast_settings.py"]
 
 
-@pytest.mark.parametrize("has_source", [True, False])
-def test_static_files_are_collected_only_if_their_sources_are_there(tmp_path: Path, has_source: bool) -> None:
-    manifest = '{"paths": {"admin/base.css": "admin/base.1.css", "shop/app.js": "shop/app.2.js"}}'
-    files = {"shop/__init__.py": "", "static/staticfiles.json": manifest, "static/shop/app.js": ""}
-    plan = make_plan(tmp_path, DJANGO | files | ({"shop/static/shop/app.js": ""} if has_source else {}))
-    assert plan.app["build"] == (["python manage.py collectstatic --noinput"] if has_source else [])
+@pytest.mark.parametrize(("name", "is_collected"), [("notes.md", True), ("gulpfile.js", False)])
+def test_static_files_are_collected_unless_another_tool_made_them(tmp_path, name, is_collected) -> None:
+    plan = make_plan(tmp_path, DJANGO | {"static/staticfiles.json": "{}", name: ""})
+    assert ("collectstatic" in str(plan.app["build"])) == is_collected
 
 
 def test_node_with_several_drivers_is_switched_to_the_stores_of_the_cluster(tmp_path: Path) -> None:
     package = '{"scripts": {"start": "node app.js"}, "dependencies": {"pg": "8", "sqlite3": "5", "ioredis": "5"}}'
     package = package.replace('"pg"', '"knex": "3", "pg"')
-    examples = "DB_CLIENT=sqlite3\nREDIS_ENABLED=false\nSITE_DOMAIN=localhost\nSEARCH=http://localhost:7700"
-    plan = make_plan(tmp_path, {"package.json": package, ".example.env": examples})
+    examples = "DB_CLIENT=sqlite3\nREDIS_ENABLED=false\nSITE_DOMAIN=localhost"
+    code = "if (env.DB_CLIENT === 'pg') connect()"
+    plan = make_plan(tmp_path, {"package.json": package, ".example.env": examples, "app.js": code})
     values = [plan.environment[name] for name in ("DB_CLIENT", "REDIS_ENABLED", "SITE_DOMAIN")]
     assert values == ["pg", "true", "shop.example.org"]
-    assert plan.to_do == ["These variables still lack a value. Use holdfast secret set: SEARCH."]
     assert "build-essential" in plan.app["build_packages"]
 
 
 def test_node_gets_its_database_by_its_own_variables(tmp_path: Path) -> None:
-    code = "connect(process.env.PGHOST, process.env['POSTGRES_PASSWORD']); app.listen(3000)"
+    code = "connect(process.env.PGHOST, process.env['POSTGRES_PASSWORD'], env.DB_USER, env.DB_NAME); app.listen(3000)"
     plan = make_plan(tmp_path, NODE | {"app.js": code})
     assert (plan.app["command"], plan.app["health"], plan.app["port"]) == ("node app.js", "tcp", 3000)
     assert (plan.environment["PGHOST"], plan.environment["POSTGRES_PASSWORD"]) == ("@@DB_HOST@@", "@@DB_PASSWORD@@")
@@ -121,7 +119,7 @@ def test_the_variables_in_a_volume_are_expanded(tmp_path: Path, instructions: st
 )
 def test_sqlite_is_not_spread_over_servers_in_silence(tmp_path, files):
     plan = make_plan(tmp_path, files)
-    assert ("database" in list_doubts(plan), "local" in plan.app, "uploads" in plan.layers) == (True, True, False)
+    assert ("uploads" in list_doubts(plan), "local" in plan.app, "uploads" in plan.layers) == (True, True, False)
 
 
 def test_a_variable_of_the_base_image_is_not_guessed(tmp_path: Path) -> None:
@@ -205,14 +203,13 @@ def test_php_with_its_data_in_files_runs_once_and_keeps_its_access_rules(tmp_pat
 @pytest.mark.parametrize(
     ("files", "obstacle"),
     [
-        (NODE | {"app.js": "connect('localhost')"}, "reads no database settings"),
+        (NODE | {"app.js": "connect('localhost')"}, "No known variable"),
         ({"package.json": NODE["package.json"].replace("pg", "mongoose")}, "does not run the database"),
-        (NODE | {"app.js": "connect(`pg://me@${process.env.PGHOST}:5432/app`)"}, "fixed port for its database"),
+        (NODE | {"app.js": "connect(`pg://me@${process.env.PGHOST}:5432/app`)"}, "password, user, name, port"),
         (NODE_WITH_DATABASE | {"Procfile": "web: npm run dev"}, "is for development"),
-        (NODE_WITH_DATABASE | {".env.example": "DB_ENGINE=sqlite"}, "Set DB_ENGINE under `environment`"),
-        (NODE | {"app.js": "connect(env.DB_HOST, 'me', 'secret')"}, "reads no database settings"),
+        (NODE | {"app.js": "connect(env.DB_HOST, 'me', 'secret')"}, "No known variable"),
         ({"Gemfile": "gem 'sidekiq'", "config.ru": ""}, "Nothing would run the jobs of sidekiq"),
-        ({"index.php": "<?php mysqli_connect('localhost');"}, "reads no database settings"),
+        ({"index.php": "<?php mysqli_connect('localhost');"}, "No known variable"),
         (DJANGO | {"cart/models.py": "class Cart(models.Model): pass"}, "makemigrations cart"),
     ],
 )
@@ -300,7 +297,7 @@ def test_manifests(files: dict[str, str], lines: list[str]) -> None:
     ],
 )
 def test_a_project_gets_a_sound_file_and_its_private_files_stay_here(desk: Desk, files: dict[str, str]) -> None:
-    private_files = {".env": "MAIL_PASSWORD=hunter2", "env/pyvenv.cfg": "", "node_modules/a.js": "", ".git/HEAD": ""}
+    private_files = {".env": "SECRET_KEY=hunter2", "env/pyvenv.cfg": "", "node_modules/a.js": "", ".git/HEAD": ""}
     write_files(desk.folder, files | private_files)
     Path("env/python").symlink_to("/usr/bin/python3")
     with closing(sqlite3.connect("local.db")) as database:

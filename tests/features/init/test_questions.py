@@ -15,6 +15,7 @@ from tests.support.init_projects import (
     DJANGO,
     FILE,
     NODE_WITH_DATABASE,
+    SERVER,
     list_doubts,
     make_plan,
     read_layers,
@@ -45,7 +46,7 @@ def init(desk, files, *words):
 
 def node(*dependencies):
     package = {"scripts": {"start": "node a.js"}, "dependencies": dict.fromkeys(dependencies, "1")}
-    return {"package.json": json.dumps(package), "a.js": "process.env.DATABASE_URL"}
+    return {"package.json": json.dumps(package), "a.js": SERVER}
 
 
 @pytest.mark.parametrize(
@@ -60,7 +61,7 @@ def node(*dependencies):
         (node("pg", "mysql2"), "postgres", True),
         (node("pg", "mysql2") | {"compose.yaml": "services: {db: {image: 'mariadb:11'}}"}, "mariadb", False),
         (node("pg", "better-sqlite3"), "postgres", True),
-        (node("better-sqlite3"), "sqlite", True),
+        (node("better-sqlite3"), "sqlite", False),
         (node("typeorm"), "postgres", True),
         (node("@prisma/client") | {"prisma/schema.prisma": 'datasource db {\n provider = "mysql"'}, "mariadb", False),
     ],
@@ -73,7 +74,7 @@ def test_a_database_is_certain_only_if_the_signs_agree(tmp_path, files, guess, i
 @pytest.mark.parametrize(
     ("examples", "environment"),
     [
-        ("MY_DB_HOST=a\nMY_DB_PASS=b", {"MY_DB_HOST": "@@DB_HOST@@", "MY_DB_PASS": "@@DB_PASSWORD@@"}),
+        ("MY_DB_URL=a\nMY_DB_PASS=b", {"MY_DB_URL": "@@DATABASE_URL@@", "MY_DB_PASS": "@@DB_PASSWORD@@"}),
         ("DB_URL=\nGEOIP_DB_URL=\nTEST_DB_URL=\nMYSQL_HOST=a", {"DB_URL": "@@DATABASE_URL@@"}),
         ("DB_URL=jdbc:postgresql://a/b", {"DB_URL": "jdbc:postgresql://@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"}),
     ],
@@ -84,15 +85,17 @@ def test_only_the_variables_of_the_chosen_database_lead_to_it(tmp_path, examples
 
 
 def test_a_driver_without_settings_gets_its_own_variables(tmp_path):
-    plan = make_plan(tmp_path, node("pg") | {"a.js": "new Pool(); app.listen(process.env.PORT)", ".nvmrc": "24"})
+    plan = make_plan(
+        tmp_path, node("pg") | {"a.js": "new Pool(); migrate(); app.listen(process.env.PORT)", ".nvmrc": "24"}
+    )
     assert (plan.environment["PGDATABASE"], plan.obstacles, list_doubts(plan)) == ("@@DB_NAME@@", [], [])
 
 
 def test_own_keys_are_generated_and_other_peoples_are_asked_for(tmp_path):
     examples = "CSRF_SECRET=a\nSTRIPE_SECRET_KEY=sk\nFORUM_ID=\nFORUM_SECRET=\nTITLE='A b'\nFROM=me@example.org"
     plan = make_plan(tmp_path, IMAGE | {".env.example": examples})
-    assert (plan.secrets, plan.environment) == (["CSRF_SECRET"], {"TITLE": "A b"})
-    assert plan.to_do[0].endswith(": FORUM_ID, FORUM_SECRET, FROM, STRIPE_SECRET_KEY.")
+    assert (plan.secrets, plan.environment) == (["CSRF_SECRET"], {})
+    assert plan.questions["env"].doubt.endswith(" for FORUM_SECRET, STRIPE_SECRET_KEY.")
 
 
 @pytest.mark.parametrize(("start", "doubts"), [("exec gunicorn", ["before-release"]), ("./manage.py migrate", [])])
@@ -104,7 +107,7 @@ def test_an_image_that_does_not_migrate_is_a_doubt(tmp_path, start, doubts):
 def test_an_images_own_password_is_replaced_and_other_lists_of_hosts_stay(tmp_path):
     files = {"Dockerfile": f"{IMAGE['Dockerfile']}ENV PASSWORD=admin", "a.js": "env.OUTGOING_ALLOWED_HOSTS"}
     plan = make_plan(tmp_path, files)
-    assert (plan.secrets, plan.environment) == (["PASSWORD"], {})
+    assert (plan.secrets, plan.environment) == ([], {"PASSWORD": "@@PASSWORD@@"})
 
 
 @pytest.mark.parametrize(
@@ -122,10 +125,10 @@ def test_only_env_files_without_passwords_are_deployed_and_only_if_needed(tmp_pa
     assert [name for name in names if not is_excluded(name, exclude)] == kept
 
 
-def test_a_program_that_could_fall_back_to_sqlite_gets_its_url_and_is_asked_for_its_folder(tmp_path):
+def test_a_program_that_could_fall_back_to_sqlite_gets_its_url(tmp_path):
     files = node("pg", "sqlite3") | {"b.js": "log('using NOTES_DATABASE_URL')"}
     plan = make_plan(tmp_path, files, database="postgres")
-    assert (plan.environment["NOTES_DATABASE_URL"], list_doubts(plan)) == ("@@DATABASE_URL@@", ["uploads"])
+    assert (plan.environment["NOTES_DATABASE_URL"], list_doubts(plan)) == ("@@DATABASE_URL@@", [])
 
 
 def test_php_that_writes_to_an_unknown_folder_is_a_doubt(tmp_path):
@@ -184,7 +187,7 @@ def test_a_terminal_is_asked_and_enter_takes_the_guess(desk):
 
 @pytest.mark.slow
 def test_sqlite_gets_one_server_and_a_backup(desk):
-    assert init(desk, node("better-sqlite3"), "--database", "sqlite", "--uploads", "data")[0] == Exit.OK
+    assert init(desk, node("better-sqlite3"), "--uploads", "data", "--env", "DATABASE_URL=data/a.db")[0] == Exit.OK
     layers = read_layers()
     assert (layers["app"]["hosts"], layers["app"]["local"], "backup" in layers) == (["a"], ["data"], True)
     assert desk.holdfast("check")[0] == Exit.OK
@@ -202,7 +205,17 @@ def test_a_new_answer_renews_the_files_that_nobody_has_edited(desk):
 
 
 @pytest.mark.parametrize(
-    "options", ["--uploads ../a", "--uploads /etc", "--port x", "--cache yes", "--dockerfile none", "--static .. "]
+    "options",
+    [
+        "--uploads ../a",
+        "--uploads /etc",
+        "--port x",
+        "--cache yes",
+        "--dockerfile none",
+        "--static .. ",
+        "--env 1",
+        "--env TOKEN=abcd",
+    ],
 )
 def test_a_wrong_answer_writes_nothing(desk, options):
     assert (init(desk, NODE_WITH_DATABASE, *options.split())[0], FILE.exists()) == (Exit.USAGE, False)
@@ -226,8 +239,9 @@ def test_the_planner_writes_no_sample_into_a_project(desk):
 def test_an_image_gets_the_database_of_its_example_and_its_volume(desk):
     dockerfile = "FROM ruby:3.4\nARG HOME=/srv/desk\nWORKDIR ${HOME}\nCOPY . .\nVOLUME ${HOME}/storage\nEXPOSE 3000"
     examples = "DATABASE_URL=postgres://desk:hunter2@localhost/desk\nSMTP_PASSWORD=\n"
-    code, output = init(desk, {"Dockerfile": dockerfile, ".env.example": examples})
-    assert (code, "secret set: SMTP_PASSWORD" in output, "hunter2" in FILE.read_text()) == (Exit.OK, True, False)
+    options = ("--command", "serve", "--before-release", "none", "--env", "SMTP_PASSWORD")
+    code, output = init(desk, {"Dockerfile": dockerfile, ".env.example": examples}, *options)
+    assert (code, "secret set SMTP_PASSWORD" in output, "hunter2" in FILE.read_text()) == (Exit.OK, True, False)
     layers = read_layers()
     assert (layers["app"]["volumes"], layers.keys() >= {"database", "backup"}) == (
         {"/srv/desk/storage": "shared"},
@@ -243,7 +257,7 @@ def test_an_image_gets_the_database_of_its_example_and_its_volume(desk):
         node("pg") | {".nvmrc": "24", "pnpm-lock.yaml": ""},
         {"Gemfile": "gem 'rails'\ngem 'pg'", "config.ru": "", "db/schema.rb": "", "app/assets/a.css": ""},
         {"go.mod": "module a", "main.go": 'package main\nos.Getenv("PORT")'},
-        {"pom.xml": "org.springframework.boot spring-boot-starter-data-jpa org.postgresql"},
+        {"pom.xml": "org.springframework.boot spring-boot-starter-data-jpa org.postgresql flyway-core"},
     ],
 )
 def test_each_language_gets_a_sound_file(desk, files):
@@ -260,7 +274,8 @@ def test_a_procfile_gives_the_commands(desk):
         "worker": {"command": "rq worker -u $REDIS_URL"},
         "clock": {"command": "python clock.py", "single": True},
     }
-    assert (app["environment"]["REDIS_URL"], "database_scheme" in app) == ("@@CACHE_URL@@", False)
+    assert {app["environment"][name] for name in ("REDIS_URL", "RQ_REDIS_URL")} == {"@@CACHE_URL@@"}
+    assert "database_scheme" not in app
 
 
 @pytest.mark.slow
@@ -268,7 +283,8 @@ def test_herokus_variables_are_imported_without_those_of_its_stores(desk, tmp_pa
     shutil.copytree(DATA / "heroku", desk.folder, dirs_exist_ok=True)
     variables = tmp_path_factory.mktemp("saved") / "heroku.env"
     variables.write_text("TITLE='My diary'\nDATABASE_URL=postgres://a:b@c/d\nREDIS_URL=rediss://:a@b\n")
-    assert (init(desk, {})[0], desk.holdfast("secret", "import", str(variables))[0]) == (Exit.OK, Exit.OK)
+    assert "seems to require TITLE." in init(desk, {})[1]
+    assert desk.holdfast("secret", "import", str(variables))[0] == Exit.OK
     assert load(FILE).secret_variables["app"] == ("TITLE",)
     assert (desk.holdfast("check")[0], read_layers()["app"]["database_scheme"]) == (Exit.OK, "postgres")
 

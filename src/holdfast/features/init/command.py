@@ -1,6 +1,7 @@
 """The ``init`` command: write a first cluster file, for the project in a folder or from the user's needs."""
 
 import posixpath
+import shlex
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -89,6 +90,7 @@ def init(
     command: Annotated[str, typer.Option(help="The command that starts its web server.")] = "",
     before_release: Annotated[str, typer.Option(help="The command that migrates its database, or none.")] = "",
     port: Annotated[str, typer.Option(help="The port on which it serves HTTP, if it does not read PORT.")] = "",
+    env: Annotated[list[str] | None, typer.Option(help="A variable: NAME=VALUE, a secret's NAME, or none.")] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Write a first cluster file for the project in this folder, or plan a cluster from your needs.
@@ -104,7 +106,7 @@ def init(
     needs = {"database": database, "cache": cache, "uploads": uploads, "pooling": pooling, "port": port}
     needs |= {"dockerfile": dockerfile, "static": static, "command": command, "before-release": before_release}
     options = _Options(servers or (), vip, standby or (), public or (), subnet, domain, backup)
-    needs = {name: text for name, text in needs.items() if text}
+    needs = {name: text for name, text in (needs | {"env": shlex.join(env or ())}).items() if text}
     # These files are read before they are written.
     refuse_links(file.parent, (file.name, ANSWERS_FILE, PRICES_FILE, TOKEN_FILE, BACKUP_KEY_FILE, HOST_KEYS_FILE))
     is_for_project = compose or kind or needs
@@ -135,8 +137,6 @@ def _init_project(
         project, kind = recognise_project(file, ProjectKind.STATIC if "static" in needs else kind)
     if not kind:
         return None
-    if kind is ProjectKind.COMPOSE and needs:
-        raise UsageError(f"--{min(needs)} does not apply to a Compose file. To leave that aside, add --kind")
     refuse_existing_file(file)
     if not options.hosts and sys.stdin.isatty():
         options = _ask_for_destination(options)
@@ -147,7 +147,8 @@ def _init_project(
     if project and kind is not ProjectKind.COMPOSE:
         return write_project_files(project, kind, file, Destination(servers, domain, offsite), needs)
     files = with_override(compose) if compose else find_compose_files(file.parent)
-    return translate_compose_files(files, file, servers, domain, offsite, LAB_VIP if project and not servers else "")
+    lab_address = LAB_VIP if project and not servers else ""
+    return translate_compose_files(files, file, servers, domain, offsite, lab_address, needs)
 
 
 def _ask_for_destination(options: _Options) -> _Options:

@@ -1,6 +1,7 @@
 """Tell the files and commands that are meant for development from those for production."""
 
 import re
+from collections.abc import Mapping
 
 # The name of a Dockerfile, a stage or a Compose file.
 DEVELOPMENT_NAME = re.compile(
@@ -12,4 +13,10 @@ DEVELOPMENT_COMMAND = re.compile(
     r"|(ng|nx|vue-cli-service|webpack) serve|sleep infinity|pytest|rspec)\b|[\s:/-](dev|develop)(\s|$)(?<!--no-dev )"
     r"|\s--(reload|watch|debug)\b|^(vite|air)(\s+-|$)|tail -f /dev/null"
 )
-DEVELOPMENT_SETTING = re.compile(r"(?i)\w*_ENV=(dev|development|local|test)")
+LOCAL_ADDRESS = r"localhost|127\.0\.0\.1|example\.(com|org)"
+
+
+def is_development_mode(command: str, variables: Mapping[str, str]) -> bool:
+    """Return whether a command or its variables start a server for development."""
+    modes = {value.lower() for name, value in variables.items() if name.upper().endswith("_ENV")}
+    return bool(DEVELOPMENT_COMMAND.search(command) or modes & {"dev", "development", "local", "test"})

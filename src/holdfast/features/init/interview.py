@@ -1,9 +1,12 @@
-"""The questions of `holdfast init` on a terminal."""
+"""The questions of `holdfast init` on a terminal: those of the planner, and those about a project."""
 
 import sys
+from collections.abc import Callable, Mapping
 
-from holdfast.cli.terminal import print_error, say
-from holdfast.common.errors import StoppedError
+from holdfast.cli.page import BLANK, Page, make_line
+from holdfast.cli.terminal import on_interrupt, print_error, read_answer, say, show
+from holdfast.common.errors import StoppedError, UsageError
+from holdfast.common.text import join_names
 from holdfast.config.fields import FieldError
 from holdfast.features.init.planning.answers import Answers
 from holdfast.features.init.planning.choices import format_menu
@@ -11,6 +14,7 @@ from holdfast.features.init.planning.prices import Prices
 from holdfast.features.init.planning.questions import NOT_ASKED, QUESTIONS
 from holdfast.features.init.planning.reading import format_answer, interpret_answers, is_relevant, validate_answer
 from holdfast.features.init.planning.verdict import deal_breakers
+from holdfast.features.init.project.folder import Plan
 
 BACK = "back"
 _INSTRUCTIONS = (
@@ -85,3 +89,38 @@ def _read_line(prompt: str) -> str:
         return "\0"  # `validate_answer` rejects this unprintable character, so the question is asked again.
     except (EOFError, KeyboardInterrupt):
         raise StoppedError("interrupted; nothing is written") from None
+
+
+def settle_plan(make_plan: Callable[[Mapping[str, str]], Plan], answers: Mapping[str, str]) -> Plan:
+    """Return the plan for the answers. On a terminal, each further answer leads to a new plan. Raises UsageError."""
+    plan = make_plan(answers)
+    if options := [f"--{option}" for option in answers if option not in plan.questions]:
+        raise UsageError(f"{join_names(options)} cannot be used for this kind of project")
+    while sys.stdin.isatty() and plan.worthwhile_questions:
+        question = plan.worthwhile_questions[0]
+        choices = f" ({', '.join(question.choices)})" if question.choices else ""
+        with on_interrupt("nothing is written"):
+            answer = read_answer(f"{question.doubt} {question.text}{choices} [{question.guess}]".lstrip())
+        try:
+            plan = make_plan({**plan.answers, question.option: answer or question.guess})
+        except UsageError as error:
+            if not answer:
+                raise
+            print_error(str(error))
+    return plan
+
+
+def show_report(plan: Plan) -> None:
+    """Print what was found and assumed, and what the user must do and decide."""
+    decisions = [
+        f"{question.doubt} {question.text} {f'The guess is `{question.guess}`. ' if question.guess else ''}"
+        f"Run holdfast init again with --{question.option} {'|'.join(question.choices) or 'ANSWER'}"
+        for question in plan.doubts
+    ]
+    sections = {"Found": plan.found, "Assumed": plan.assumed, "For you to do": plan.to_do}
+    sections |= {"Will not work as it is": plan.obstacles, "For you to decide": decisions}
+    lines = []
+    for heading in filter(sections.get, sections):
+        lines.append(make_line((heading, "bold")))
+        lines += [make_line(f"- {sentence}", indent=2, hang=2) for sentence in sections[heading]]
+    show(Page((*lines, BLANK)))

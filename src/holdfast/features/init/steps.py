@@ -65,8 +65,8 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
         raise KnownError(f"{file} already exists, so init has left it as it is. Next: holdfast check")
     if not answers and holds_code(file):
         say(
-            "This folder has no project that init recognises, so nothing is written. Add a Dockerfile for "
-            "production, or name the folder of a static site with --static FOLDER (docs/how-to/from-folder.md). "
+            "init recognises no project here, so nothing is written. Add a Dockerfile for production or PHP's "
+            "index.php, or name the folder of a static site with --static FOLDER (docs/how-to/from-folder.md). "
             "For a sample application, run init in an empty folder."
         )
         return False
@@ -163,6 +163,15 @@ def check_generated_file(text: str) -> Spec:
     """Return the spec of a cluster file that is not written yet. Raises UsageError."""
     with _convert_spec_errors():
         return spec_of(text)
+
+
+def is_sound(file: Path) -> bool:
+    """Return whether a new cluster file yields a Design, and otherwise print its errors."""
+    try:
+        return bool(open_design(file))
+    except SpecError as error:
+        say(f"The file needs these corrections:\n{error}")
+        return False
 
 
 @contextmanager

@@ -88,7 +88,7 @@ def point_to_store(service: Service, environment: Mapping[str, str], store: Stor
     changes: dict[str, str] = {}
     for (name, text), part in product(environment.items(), store.parts):
         # This matches a name such as DB_USER or POSTGRES_PASSWORD_FILE.
-        name_pattern = f"(?i).*({store.engine.variable_words}).*?({LOGIN_PARTS[part]})(_FILE)?"
+        name_pattern = f"(?i).*({store.engine.variable_words}).{{,200}}?({LOGIN_PARTS[part]})(_FILE)?"
         # A value such as "postgres" may select a driver, and not name the database.
         is_driver = part == "NAME" and DRIVER.fullmatch(text)
         if re.fullmatch(name_pattern, name) and store.has_value(part, text) and not is_driver:
@@ -152,7 +152,7 @@ def _rewrite_connection_string(match: re.Match[str], store: Store) -> str:
         address = f"{match['scheme']}{login}{host}:{port}"
     else:
         address = f"{host}:{port}"
-        before = re.sub(r"[^\s/]*@tcp\($", f"{user}:{password}@tcp(", before)
+        before = re.sub(r"[^\s/]{,500}@tcp\($", f"{user}:{password}@tcp(", before)
     if "NAME" in store.parts:
         # The path after the address is the name of the database.
         after = re.sub(r"^(\)?)/[^\s?;]*", rf"\1/{store.reference('NAME')}", after)

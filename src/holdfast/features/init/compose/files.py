@@ -9,9 +9,8 @@ from holdfast.common.errors import KnownError
 from holdfast.config.sources.project_folder import ProjectFolder
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.services import Service, read_services
-from holdfast.features.init.compose.stores import OTHER_DATABASE, PROXY, find_stores
 from holdfast.features.init.compose.variables import Variables
-from holdfast.features.init.development import DEVELOPMENT_COMMAND, DEVELOPMENT_NAME, DEVELOPMENT_SETTING
+from holdfast.features.init.development import DEVELOPMENT_NAME, is_development_mode
 from holdfast.features.init.instructions import find_stage
 
 # The names that Compose looks for, in its order.
@@ -79,18 +78,6 @@ def find_unfitness(files: Sequence[Path]) -> str:
     return next(iter(signs), "" if built else "it does not build the project" if services else "it cannot be read")
 
 
-def list_published_volumes(folder: Path) -> list[str]:
-    """Return the folders that a Compose file keeps for its only site, if that is a published image."""
-    services = _read_quietly(files) if (files := _find_first(folder, (*_PRODUCTION_NAMES, *_NAMES))) else []
-    stores = [store.service for store in find_stores(services, Variables({}))]
-    others = re.compile(f"{PROXY.pattern}|{OTHER_DATABASE.pattern}")
-    sites = [service for service in services if service not in stores and not others.fullmatch(service.program)]
-    if len(sites) != 1 or "build" in sites[0].keys:
-        return []
-    mounts = (mount for mount in sites[0].mounts if mount.key == "volumes" and not mount.is_read_only)
-    return [mount.target for mount in mounts if re.fullmatch(r"(/\w[\w-]*)+", mount.target) and mount.source != "."]
-
-
 def find_development_sign(service: Service, folder: ProjectFolder) -> str:
     """Return what shows that a service which is built in ``folder`` is for development, as a predicate; or ""."""
     build = service.keys["build"]
@@ -101,7 +88,5 @@ def find_development_sign(service: Service, folder: ProjectFolder) -> str:
     code = {context, *(context / part for part in ("app", "src"))}
     if "develop" in service.keys or any(mount.is_bind and Path(mount.source) in code for mount in service.mounts):
         return "mounts the source code"
-    settings = (f"{variable}={value}" for variable, value in (stage.variables | service.environment).items())
     command = " ".join(service.entrypoint + service.command) or stage.command
-    is_for_development = DEVELOPMENT_COMMAND.search(command) or any(map(DEVELOPMENT_SETTING.fullmatch, settings))
-    return "runs in development mode" if is_for_development else ""
+    return "runs in development mode" if is_development_mode(command, stage.variables | service.environment) else ""

@@ -3,6 +3,8 @@
 import os
 import textwrap
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
+from functools import partial
 from io import StringIO
 from pathlib import Path
 
@@ -10,17 +12,17 @@ from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedSeq
 
 from holdfast.cli.terminal import say, show
+from holdfast.common.errors import UsageError
 from holdfast.common.text import join_names
-from holdfast.config.errors import SpecError
 from holdfast.config.sources.project_folder import STATE_FOLDER, ProjectFolder, file_id, real_path
 from holdfast.config.sources.tree import is_excluded
 from holdfast.core.contract.parts import operator_secret
-from holdfast.core.opening import open_design
 from holdfast.engines.app.shared_folders import find_sqlite_variable
 from holdfast.features.init.compose.layer import Options
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.translation import EXAMPLE_DOMAIN, translate
 from holdfast.features.init.instructions import find_stage
+from holdfast.features.init.interview import settle_plan, show_report
 from holdfast.features.init.new_files import write_files
 from holdfast.features.init.planning.first_file import (
     BACKUP_KEY_FILE,
@@ -32,11 +34,14 @@ from holdfast.features.init.planning.first_file import (
     lab_servers,
     place_layers,
 )
-from holdfast.features.init.project.dockerfile import find_image_faults, read_start
+from holdfast.features.init.project.data_folders import plan_uploads
+from holdfast.features.init.project.dockerfile import add_stage, find_image_faults, read_start
 from holdfast.features.init.project.folder import Plan, Project, anchor_pattern, read_project
 from holdfast.features.init.project.processes import plan_migration
-from holdfast.features.init.project.variables import connect_variables, read_examples
-from holdfast.features.init.steps import cluster_name
+from holdfast.features.init.project.settings import plan_settings
+from holdfast.features.init.project.stores import NONE, SQLITE, ask_database, find_drivers, plan_database
+from holdfast.features.init.project.variables import find_needs, is_store_variable
+from holdfast.features.init.steps import cluster_name, is_sound
 from holdfast.state.vault import Vault
 
 
@@ -47,11 +52,12 @@ def translate_compose_files(
     domain: str,
     offsite: Options | None,
     lab_address: str,
+    answers: Mapping[str, str],
 ) -> bool:
     """Write the cluster file ``file`` and its settings files, and print what was not translated.
 
     ``offsite`` is a further destination for backups. If there is exactly one website and it has no domain, it is
-    served at ``lab_address``, unless that is empty.
+    served at ``lab_address``, unless that is empty. ``answers`` are for the first service that is built here.
 
     Returns True if nothing is known to prevent an apply. Raises KnownError, and writes nothing, if one of the files
     exists.
@@ -59,20 +65,20 @@ def translate_compose_files(
     reader = _find_project(compose_files[0], file)
     say(f"reading {join_names([str(name) for name in compose_files])}")
     translation = translate(compose_files, reader, file.parent, domain, os.environ)
-    for name, options in translation.layers.items():
-        if "source" in options:
-            project = read_project(file.parent / options["source"])
-            _add_needs(name, options, project, translation.report)
-            exclude = project.list_exclusions(options["image"])
-            exclude += [
-                anchor_pattern(path[1:]) for path in options.get("exclude", ()) if not is_excluded(path[1:], exclude)
-            ]
-            options["exclude"] = exclude
-            options["include"], note = project.choose_ignored_files(options)
-            if note:
-                translation.report.add(f"{name}.build", note)
-            elif not options["include"]:
-                del options["include"]
+    built_layers = [name for name, options in translation.layers.items() if "source" in options]
+    if answers and not built_layers:
+        raise UsageError(f"--{min(answers)} does not apply to a Compose file. To leave that aside, add --kind")
+    for name in built_layers:
+        project = read_project(file.parent / translation.layers[name]["source"])
+        make_plan = partial(_plan_service, project, translation.layers, name)
+        plan = settle_plan(make_plan, answers) if name == built_layers[0] else make_plan({})
+        if plan.doubts and name == built_layers[0]:
+            # A translation stores secrets, after which it cannot be repeated with an answer.
+            show("\n".join(translation.report.lines()))
+            show_report(plan)
+            say("No cluster file is written.")
+            return False
+        _complete_layer(name, translation.layers[name], project, plan, translation.report)
     sites = [options for options in translation.layers.values() if "domains" in options]
     is_at_lab_address = bool(lab_address) and [site["domains"] for site in sites] == [[EXAMPLE_DOMAIN]]
     if is_at_lab_address:
@@ -82,7 +88,8 @@ def translate_compose_files(
         report_lines.append("Set these secrets before the first apply:")
         report_lines += [f"  {command}" for command in translation.secret_commands]
     footer_lines = (f"Translated from {compose_files[0].name}.", *report_lines)
-    footer = "".join(f"{_as_comment(line)}\n" for line in footer_lines)
+    as_comment = textwrap.TextWrapper(118, initial_indent="# ", subsequent_indent="#   ", break_on_hyphens=False).fill
+    footer = "".join(f"{as_comment(line)}\n" for line in footer_lines)
     cluster_servers = servers or lab_servers(MIN_SERVERS)
     layers_text = format_layers(complete_layers(translation.layers, cluster_servers, offsite))
     if is_at_lab_address:
@@ -96,46 +103,49 @@ def translate_compose_files(
         say("The file uses lab addresses: list your servers under `hosts`, and set `vip` to an unused address.")
     if EXAMPLE_DOMAIN in layers_text:
         say(f"Replace {EXAMPLE_DOMAIN} with your domain.")
-    try:
-        open_design(file)
-    except SpecError as error:
-        say(f"The file needs these corrections:\n{error}")
+    if not is_sound(file):
         return False
     say("Next: holdfast check")
     return not translation.report.obstacles
 
 
-def _add_needs(layer: str, options: Options, project: Project, report: Report) -> None:
-    """Add or report what a project that is built here needs, and its Compose file leaves to a manual step."""
+def _plan_service(project: Project, layers: Mapping[str, Options], layer: str, answers: Mapping[str, str]) -> Plan:
+    """Return what a project that is built here needs, including what its Compose file leaves to a manual step."""
+    options = layers[layer]
     stage = find_stage(project.read(options["image"]), options.get("build_target", ""))
     commands = (each.get("command", "") for each in (options, *options.get("workers", {}).values()))
-    start = read_start(project, stage, " ".join((stage.command, options.get("before_release", ""), *commands)))
-    plan = Plan(tuple(options.get("domains", ())), app={"image": options["image"]})
+    start = read_start(project, stage, " ".join((stage.command, *commands)))
+    plan = Plan(tuple(options.get("domains", (EXAMPLE_DOMAIN,))), answers, app=deepcopy(options))
+    plan.layers = {kind: layers[options[kind]] for kind in ("database", "cache") if options.get(kind) in layers}
+    add_stage(plan, stage)
+    plan.environment = {name: text for name, text in options.get("environment", {}).items() if text}
+    plan.secrets = list(options.get("secrets", ()))
     plan.obstacles += find_image_faults(project, f"{project.read_scripts([options['image']])}\n{start}")
-    if options.get("database") != "none" and "before_release" not in options:
-        plan.layers["database"] = {}
-        plan_migration(project, plan, start)
-        # The translation has connected the database already.
-        plan.layers.clear()
-    for question in (question for question in plan.open_questions if question.doubt):
-        plan.obstacles.append(
-            f"{question.doubt} Set `before_release` if it is needed; the guess is `{question.guess}`"
-        )
-    # Compose users copy the sample to .env, which the image then has. A release does not.
-    given_names = {*options.get("environment", ()), *options.get("secrets", ()), *stage.variables}
-    if plan.addresses and (names := read_examples(project).keys() - given_names):
-        other_names = ", ".join(sorted(connect_variables(plan, names)))
-        for key, additions in (("environment", plan.environment), ("secrets", plan.secrets)):
-            for name in additions:
-                report.add(f"{layer}.{key}.{name}", "added, because the project's sample of .env has it")
-        options["environment"] = options.get("environment", {}) | plan.environment
-        options["secrets"] = [*options.get("secrets", ()), *plan.secrets]
-        for key in [key for key in ("environment", "secrets") if not options[key]]:
-            del options[key]
-        if other_names:
-            report.add(layer, f"these variables of the sample are not set. Use holdfast secret set: {other_names}")
-    for obstacle in plan.obstacles:
-        report.add(f"{layer}.build", obstacle, is_obstacle=True)
+    if "database" not in plan.layers and SQLITE in find_drivers(project, plan):
+        plan_database(project, plan, ask_database(SQLITE, choices=(SQLITE, NONE)))
+    plan_migration(project, plan, start)
+    if plan.database == SQLITE or "volumes" not in plan.app:
+        plan_uploads(project, plan)
+    # The translation has connected the stores.
+    needs = {name: need for name, need in find_needs(project, start).items() if not is_store_variable(plan, name)}
+    plan_settings(project, plan, needs, is_connected=True)
+    return plan
+
+
+def _complete_layer(layer: str, options: Options, project: Project, plan: Plan, report: Report) -> None:
+    """Add the plan for a service to its options, and keep private files out of its releases."""
+    given_names = {*options.get("environment", ()), *options.get("secrets", ())}
+    for name in sorted({*plan.environment, *plan.secrets} - given_names):
+        report.add(f"{layer}.environment.{name}", "added, because the project reads it")
+    patterns = project.list_exclusions(options["image"])
+    env_files = (path[1:] for path in plan.app.pop("exclude", ()))
+    plan.exclude += [anchor_pattern(path) for path in env_files if not is_excluded(path, patterns)]
+    plan.environment = options.get("environment", {}) | plan.environment
+    options |= plan.list_layers(project)["app"]
+    for sentence in (*plan.assumed, *plan.to_do):
+        report.add(f"{layer}.build", sentence)
+    for sentence in (*plan.obstacles, *(question.doubt for question in plan.doubts)):
+        report.add(f"{layer}.build", sentence, is_obstacle=True)
 
 
 def _find_project(compose_file: Path, file: Path) -> ProjectFolder:
@@ -187,15 +197,15 @@ def complete_layers(layers: Mapping[str, Options], servers: Servers, offsite: Op
 def _keep_sqlite_local(name: str, options: Options, host: str) -> Options:
     """Return a layer's options; if it would keep SQLite on a shared volume, with one host and local volumes."""
     volumes = options.get("volumes", {})
+    kept_options = {key: value for key, value in options.items() if key != "single"} | {"hosts": [host]}
     if "local" in options or "local" in volumes.values():
-        return options | {"hosts": [host]}
+        return kept_options
     shared = [path for path, kind in volumes.items() if kind == "shared"]
     environment = {variable: str(value) for variable, value in options.get("environment", {}).items()}
     if not find_sqlite_variable(environment, shared, shared):
         return options
     say(f"{name} uses SQLite, which servers cannot share: it runs on {host} only, and its volumes are backed up")
-    kept_options = {key: value for key, value in options.items() if key != "single"}
-    return kept_options | {"hosts": [host], "volumes": volumes | dict.fromkeys(shared, "local")}
+    return kept_options | {"volumes": volumes | dict.fromkeys(shared, "local")}
 
 
 def format_layers(layers: Mapping[str, Options]) -> str:
@@ -217,7 +227,3 @@ def _on_one_line(value: object) -> object:
     words = CommentedSeq(value)
     words.fa.set_flow_style()
     return words
-
-
-def _as_comment(line: str) -> str:
-    return textwrap.fill(line, 118, initial_indent="# ", subsequent_indent="#   ", break_on_hyphens=False)

@@ -47,7 +47,7 @@ _SECRET_NAME = re.compile(r"(?i)key|.*(pass|salt|secret_?key|secrets|_keys|crede
 # A long value under a name that mentions a secret, unless the name ends in a word for an ordinary setting.
 _LONG_SECRET = re.compile(
     r"(?i)(?!\w*_(algorithm|audience|backend|domain|engine|hasher|header|host|issuer|name|provider|template|type)=)"
-    r"\w*(password|secret|token)\w*=(?!.*://)\S{16,}"
+    r"\w{,200}(password|secret|token)\w{,200}=(?!.*://)\S{16,}"
 )
 _HARMLESS_VALUE = re.compile(r"(?i:|true|false|yes|no|on|off|none|null|\d{1,3})|\.?/[a-z0-9_./-]+|.*«.*")
 
@@ -207,7 +207,7 @@ class Variables:
         self.files.append(file)
         values = dict(earlier or {})
         if is_raw:
-            assignments = re.findall(r"(?m)^\s*([^#\s=]+)=(.*?)\r?$", cluster_text(file))
+            assignments = re.findall(r"(?m)^[ \t]*([^#\s=]+)=(.*?)\r?$", cluster_text(file))
             return values | {name: self.hide(name, value) for name, value in assignments}
         for statement in _read_statements(file):
             name = statement["name"]

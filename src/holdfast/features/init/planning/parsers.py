@@ -50,12 +50,7 @@ class Traffic:
     def __str__(self) -> str:
         period = units.format_rough_duration(self.period_s)
         period_names = {"1 s": "a second", "1 hour": "an hour", "7 days": "a week", "30 days": "a month"}
-        if period in period_names:
-            period = period_names[period]
-        elif period.startswith("1 "):
-            period = f"a {period.removeprefix('1 ')}"
-        else:
-            period = f"in {period}"
+        period = period_names.get(period, f"a {period[2:]}" if period.startswith("1 ") else f"in {period}")
         return f"{self.count:,.15g} {self.unit}" + ("" if self.unit is TrafficUnit.ONLINE else f" {period}")
 
 

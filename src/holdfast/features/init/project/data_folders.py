@@ -5,27 +5,33 @@ import re
 from collections.abc import Sequence
 
 from holdfast.config.sources.tree import is_excluded
-from holdfast.features.init.compose.files import list_published_volumes
-from holdfast.features.init.project.folder import Plan, Project
-from holdfast.features.init.project.stores import SQLITE, find_databases
+from holdfast.engines.app.private_folders import is_private_by_default
+from holdfast.engines.app.written import written_folders
+from holdfast.features.init.project.folder import MANUALS, Plan, Project
+from holdfast.features.init.project.stores import SQLITE
 
-_DATA_NAME = r"((public|static)/)?(([\w-]+[_-])?data|storage|uploads?)"
-_UPLOAD_LIBRARY = re.compile(r"multer|formidable|express-fileupload|@fastify/multipart|carrierwave|paperclip|shrine")
+_DATA_NAME = r"(?:(?:public|static)/)?(?:(?:[\w-]{1,40}[_-])?data|storage|uploads?)"
+_WRITING_LIBRARY = re.compile(
+    r"multer|formidable|express-fileupload|@fastify/multipart|carrierwave|paperclip|shrine|lowdb|.*nedb.*|level|tinydb"
+    r"|b?bolt|badger|sled|session-file-store"
+)
 _UPLOAD_CODE = re.compile(r"request\.files|UploadFile\b|(File|Image)Field\(|\.FormFile\(|MultipartFile")
+_WRITING_CODE = re.compile(
+    r"""\b((write|append)File(Sync)?|createWriteStream|write_(text|bytes)|os\.(Create|WriteFile|MkdirAll|makedirs)"""
+    r"""|Files?\.(write\w{,9}|copy)|FileOutputStream|fs::write|File::create|file_put_contents|move_uploaded_file)\("""
+    r"""|open\([^\n]{1,80}, ?['"][wa]b?\+?['"]|FileHandler\(|transports\.File\(|UploadedFile"""
+)
+# A volume in a manual or a Compose file, unless it is a file or that of another program.
+_MOUNT = re.compile(
+    r"""(?:-v?|--volume) [^\s:]{2,99}:(/(?!.{,20}(?:ssl|run|postg|mysql|caddy|redis))[\w/-]{1,99})[\s"']"""
+)
 
 
 def find_data_folders(project: Project, code: str) -> list[str]:
     """Return the folders that have a name such as data, are kept out of git, and are named in ``code``."""
-    existing_names = {posixpath.dirname(path) for path in project.names} | {
-        path.split("/")[0] for path in project.names if "/" in path
-    }
-    names = existing_names | set(re.findall(r"(?m)^/?((?:public/|static/)?[\w-]+)", project.read(".gitignore")))
-    candidates = sorted(name for name in names if re.fullmatch(_DATA_NAME, name))
-    return [
-        name
-        for name in candidates
-        if _is_kept_out_of_git(project, name) and _is_used_as_path(posixpath.basename(name), code)
-    ]
+    paths = "\n".join((*(name for name in project.names if "/" in name), project.read(".gitignore")))
+    names = sorted(set(re.findall(rf"(?m)^/?({_DATA_NAME})(?![\w.-])", paths)))
+    return [name for name in names if _is_kept_out_of_git(project, name) and _is_used_as_path(name, code)]
 
 
 def _is_kept_out_of_git(project: Project, folder: str) -> bool:
@@ -34,54 +40,62 @@ def _is_kept_out_of_git(project: Project, folder: str) -> bool:
     # A rule that begins with ! makes an exception for a file.
     if re.search(rf"(?m)^!/?{folder}/\w", rules) or re.search(r"(?m)^!/?\w", own_rules):
         return False
-    if re.search(rf"(?m)^/?{folder}(/\**)?\s*$", rules):
+    if re.search(rf"(?m)^/?{folder}(/\**)?[ \r]*$", rules):
         return True
     paths = (name.removeprefix(f"{folder}/") for name in project.names if name.startswith(f"{folder}/"))
     return all(is_excluded(path, (".*", *own_rules.split())) for path in paths)
 
 
-def _is_used_as_path(name: str, code: str) -> bool:
+def _is_used_as_path(folder: str, code: str) -> bool:
     """Return whether ``code`` has a path such as ``join(root, "NAME")``, ``root / "NAME"`` or ``"./NAME"``."""
+    name = posixpath.basename(folder)
     joined = rf"""(?:(?:join|resolve|Path)\([^;\n]{{0,200}}|/ |dest: )['"]{name}['"]"""
     literal = rf"""['"`][./]*/{name}['"`/]|['"`]{name}/"""
     return bool(re.search(f"{joined}|{literal}", code))
 
 
-def plan_uploads(project: Project, plan: Plan, volumes: Sequence[str], has_sqlite: bool) -> None:
-    """Keep the folders that a program writes to, at their usual paths. Its image's ``volumes`` are among them."""
-    guess, doubt = list(volumes) or find_data_folders(project, project.code), ""
-    if not volumes and re.search(r"has_(one|many)_attached|has_rich_text", project.code):
+def find_write(project: Project) -> str:
+    """Return a sentence on the first files whose code writes files; "" if there are none."""
+    files = project.search(_WRITING_CODE)
+    return f"Files are written by {', '.join(files[:3])}." if files else ""
+
+
+def _guess_folders(project: Project, plan: Plan) -> tuple[list[str], str]:
+    """Return the folders that a program seems to write to, and a doubt unless nothing shows that it writes."""
+    guess = find_data_folders(project, project.code)
+    if re.search(r"has_(one|many)_attached|has_rich_text", project.code):
         guess.append("storage")
-    has_uploads = _UPLOAD_CODE.search(project.code) or any(map(_UPLOAD_LIBRARY.fullmatch, project.dependencies))
-    may_use_sqlite = SQLITE in find_databases(project.dependencies) or (
-        "database" not in plan.layers and "backends.sqlite3" in project.code
-    )
-    if plan.has_own_image and not guess and (guess := list_published_volumes(project.folder)):
-        doubt = "The Compose file gives volumes to a published image, which may be this one."
-    elif not guess and (has_uploads or has_sqlite or may_use_sqlite):
-        doubt = f"The program {'takes uploads' if has_uploads else 'has code for SQLite'}, but its folder is unknown."
-    elif guess and not volumes and plan.work_dir == "/":
-        doubt = "The Dockerfile does not say where the program's folders are."
+    if "php" in plan.app:
+        guess += [path for path in written_folders(project.names, plan.app["php"]) if path.split("/")[0] not in guess]
+    if plan.has_own_image:
+        guess = _MOUNT.findall(project.read_all(MANUALS)) or guess
+    writers = [*filter(_WRITING_LIBRARY.fullmatch, sorted(project.dependencies)), *project.search(_UPLOAD_CODE)]
+    doubt = find_write(project) or (f"{writers[0]} may store files." if writers else "")
+    return guess, doubt or ("The image does not declare its volumes." if guess and plan.has_own_image else "")
+
+
+def plan_uploads(project: Project, plan: Plan) -> None:
+    """Keep the folders that a program writes to, at their usual paths. The volumes that it has are among them."""
+    volumes = [path for path, kind in plan.app.get("volumes", {}).items() if kind == "shared"]
+    guess, doubt = (volumes, "") if volumes else _guess_folders(project, plan)
+    if plan.database == SQLITE:
+        doubt = "Servers cannot share SQLite, so only one runs the site, and one of its folders must keep that file."
     folders = list(dict.fromkeys((*volumes, *plan.choose_folders(guess, doubt))))
     for folder in folders:
         plan.share_folder(project, folder)
-    if not plan.work_dir:
+        if "php" in plan.app and is_private_by_default(folder, plan.app["php"]):
+            plan.assumed.append(f"Visitors must not download from {folder}/. If they may, list it under `public`.")
+    if not plan.work_dir and "php" not in plan.app:
         plan.app["writable"] = folders
-    if has_sqlite:
-        keep_on_one_server(plan)
-    else:
+    if plan.database != SQLITE:
         plan_single_instance(plan, folders)
-
-
-def keep_on_one_server(plan: Plan) -> None:
-    """Make the application's folders local, because SQLite would be damaged in shared ones."""
+        return
+    # SQLite would be damaged in a shared folder.
     plan.layers.pop("uploads", None)
-    plan.app |= {"volumes": dict.fromkeys(plan.app.get("volumes", ()), "local"), "local": plan.app.get("files", [])}
-    if not (plan.app["volumes"] or plan.app["local"]):
-        plan.obstacles.append(
-            "SQLite's file would be lost, because no folder is kept. Name its folder with --uploads."
-        )
-    plan.to_do.append("One server runs the site. SQLite's file must be in one of the folders that are backed up.")
+    local_volumes = {path: kind.replace("shared", "local") for path, kind in plan.app.get("volumes", {}).items()}
+    plan.app |= {"volumes": local_volumes, "local": plan.app.get("files", [])}
+    if "uploads" in plan.answers and not folders:
+        plan.obstacles.append("SQLite's file would be lost. Name its folder with --uploads.")
 
 
 def plan_single_instance(plan: Plan, folders: Sequence[str]) -> None:

@@ -10,10 +10,11 @@ import shlex
 from holdfast.common.errors import KnownError
 from holdfast.core.contract.templates import render
 from holdfast.features.init.planning.first_file import add_stamp
-from holdfast.features.init.project.data_folders import find_data_folders, plan_single_instance
-from holdfast.features.init.project.folder import Plan, Project, Question
+from holdfast.features.init.project.data_folders import find_data_folders, find_write, plan_single_instance
+from holdfast.features.init.project.folder import Plan, Project
 from holdfast.features.init.project.processes import plan_migration, plan_procfile, read_procfile
 from holdfast.features.init.project.python import find_requirements, prepare_python
+from holdfast.features.init.project.settings import plan_settings
 from holdfast.features.init.project.stores import (
     MARIADB,
     POSTGRES,
@@ -22,18 +23,12 @@ from holdfast.features.init.project.stores import (
     plan_cache,
     plan_database,
     plan_pooling,
-    plan_urls,
 )
-from holdfast.features.init.project.toolchain import Toolchain, finish_plan, list_placeholders, start_plan
-from holdfast.features.init.project.variables import connect_variables, fill_variables, find_variables, read_examples
+from holdfast.features.init.project.toolchain import Toolchain, finish_plan, start_plan
+from holdfast.features.init.project.variables import find_needs
 
 OVERLAY_MODULE = "holdfast_settings"
-_BASE_SETTINGS_FILE = r"(base|common)\.py"
 _SETTINGS_MODULE = re.compile(r"""DJANGO_SETTINGS_MODULE['"]\]?\s*[,=]\s*['"]([\w.]+)['"]""")
-# Code that reads an environment variable without a default, and so raises an error if the variable is not set.
-_REQUIRED_VARIABLE_READ = re.compile(
-    r"""(?:environ\[|\b(?:env|config)(?:\.\w+)?\()\s*['"]([A-Z][A-Z0-9_]+)['"]\s*(?:\]|\)|,\s*cast=[\w()]+\s*\))"""
-)
 
 
 def find_django_script(project: Project) -> str:
@@ -65,7 +60,12 @@ def plan_django(project: Project, plan: Plan) -> None:
     _plan_static_files(project, plan, toolchain, root, settings)
     plan_cache(project, plan)
     plan_pooling(project, plan)
-    _plan_variables(project, plan, settings)
+    plan.environment |= {"DJANGO_SETTINGS_MODULE": OVERLAY_MODULE, "DJANGO_ALLOWED_HOSTS": ",".join(plan.addresses)}
+    plan.secrets.append("SECRET_KEY")
+    needs = find_needs(project, "\n".join(read_procfile(project).values()))
+    # Set DEBUG in the environment, too: the project's settings often derive values from it before the overlay runs.
+    plan.environment |= dict.fromkeys(sorted(needs.keys() & {"DEBUG", "DJANGO_DEBUG"}), "False")
+    plan_settings(project, plan, needs, is_connected=True)
     has_uploads = _plan_folders(project, plan, toolchain, root, settings)
     serves_uploads = has_uploads and "MEDIA_ROOT" in project.read_all(r"(.*/)?urls\.py")
     if serves_uploads:
@@ -74,8 +74,6 @@ def plan_django(project: Project, plan: Plan) -> None:
     if is_spatial:
         plan.layers["database"]["extensions"] = ["postgis"]
         toolchain.packages.append("gdal-bin")
-    placeholders = dict.fromkeys(("DB_HOST", "DB_NAME", "DB_USER", "DB_PASSWORD"), "-") | {"DB_PORT": "1"}
-    placeholders |= {"CACHE_URL": "redis://"} if "cache" in plan.layers else {}
     overlay = render(
         __package__,
         "django-settings.j2",
@@ -91,10 +89,9 @@ def plan_django(project: Project, plan: Plan) -> None:
         has_wagtail="wagtail" in requirements,
         has_compressor="django-compressor" in requirements,
         has_threads=not re.search("asgi|uvicorn|daphne|gevent|eventlet", plan.app["command"]),
-        placeholders=placeholders | list_placeholders(plan),
     )
     plan.new_files[f"{root}{OVERLAY_MODULE}.py"] = add_stamp(overlay)
-    finish_plan(plan, toolchain, {})
+    finish_plan(project, plan, toolchain)
     plan.app["health"] = "/healthz"
     plan.assumed.append(
         f"The site runs with {root}{OVERLAY_MODULE}.py, which extends your settings: the cluster's database, "
@@ -114,14 +111,11 @@ def _find_settings(project: Project, root: str, wsgi_file: str) -> tuple[str, st
     package = re.escape(posixpath.dirname(path) if project.read(f"{path}.py") else path)
     production_files = project.find(rf"{package}/(settings_)?prod(uction)?(_settings)?\.py")
     # If the settings package has an empty __init__.py, the settings are in its modules, such as base.py.
-    base_files = (
-        []
-        if project.read(f"{path}/__init__.py").strip()
-        else project.find(rf"{re.escape(path)}/{_BASE_SETTINGS_FILE}")
-    )
+    is_empty = not project.read(f"{path}/__init__.py").strip()
+    base_files = project.find(rf"{re.escape(path)}/(base|common)\.py") if is_empty else []
     own_file = next(iter(production_files or base_files), f"{path}.py")
     text = project.read(own_file) + "\n" + project.read_all(rf"{package}/(__init__|base|common|settings)\.py")
-    return _module_name(own_file, root), re.sub(r"(?m)^\s*#.*", "", text)
+    return _module_name(own_file, root), re.sub(r"(?m)^[ \t]*#.*", "", text)
 
 
 def _module_name(file: str, root: str) -> str:
@@ -148,52 +142,31 @@ def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, sett
             plan.app["workers"]["beat"] = {"command": beat, "single": True}
     plan_procfile(project, plan, read_procfile(project))
     plan_migration(project, plan, "")
-    doubt = ""
-    if "ASGI_APPLICATION" in settings and "channels" in settings and "web" not in read_procfile(project):
-        doubt = "gunicorn cannot serve the WebSockets of Channels; daphne can."
-    plan.app["command"] = plan.choose(
-        Question("command", "Which command starts the web server?", plan.app["command"], doubt)
-    )
+    has_channels = "ASGI_APPLICATION" in settings and "channels" in settings and "web" not in read_procfile(project)
+    doubt = "gunicorn cannot serve the WebSockets of Channels; daphne can." if has_channels else ""
+    plan.app["command"] = plan.choose_command(plan.app["command"], doubt)
 
 
 def _plan_static_files(project: Project, plan: Plan, toolchain: Toolchain, root: str, settings: str) -> None:
-    if folder := _find_prebuilt_static_folder(project, root):
-        plan.assumed.append(
-            f"{folder}/ is up to date. collectstatic is not run, because the project lacks the sources of some files."
-        )
+    # Such a project builds its assets with another tool, and ships only the result.
+    if (manifests := project.find(r"(.*/)?staticfiles\.json")) and project.find(r"(?i)(gulp|grunt)file\.\w+"):
+        plan.assumed.append(f"{posixpath.dirname(manifests[0])}/ is up to date, so collectstatic is not run.")
     elif "staticfiles" in settings:
         toolchain.build.append(f"{_manage_command(root)} collectstatic --noinput")
     if re.search(r"COMPRESS_OFFLINE = (?!False)", settings):
         toolchain.build.append(f"{_manage_command(root)} compress --force")
 
 
-def _find_prebuilt_static_folder(project: Project, root: str) -> str:
-    """Return a folder of collected static files that collectstatic could not make again, or "".
-
-    Such a project builds its assets with another tool, and ships only the result.
-    """
-    for manifest in project.find(r"(.*/)?staticfiles\.json"):
-        folder = posixpath.dirname(manifest)
-        sources = {name for name in project.names if not name.startswith(f"{folder}/")}
-        # Not parsed as JSON, because only the beginning of a large file is read.
-        assets = re.findall(r'"((\w+)/[^"]+)": "', project.read(manifest))
-        own_assets = tuple(f"/{path}" for path, package in assets if f"{root}{package}/__init__.py" in sources)
-        if own_assets and not any(name.endswith(own_assets) for name in sources):
-            return folder
-    return ""
-
-
 def _plan_folders(project: Project, plan: Plan, toolchain: Toolchain, root: str, settings: str) -> bool:
     """Share the folders that the site writes to. Return whether the one for its uploads is among them."""
     match = re.search(r"""(?m)^MEDIA_ROOT\b.*['"]([\w-]+)/?['"]""", settings)
     media = root + (match[1] if match else "media")
-    has_uploads = re.search(
-        r"\bMEDIA_ROOT\b|(File|Image)Field\(", settings + project.read_all(r"(.*/)?models(/\w+)?\.py")
-    )
+    models = project.read_all(r"(.*/)?models(/\w+)?\.py")
+    has_uploads = re.search(r"\bMEDIA_ROOT\b|(File|Image)Field\(", settings + models)
     # The overlay takes care of the SQLite database, the static files and the uploads, so their paths do not count.
-    other_settings = re.sub(r"""(?m)^\s*(['"]NAME['"]:|STATIC_ROOT|MEDIA_ROOT).*""", "", settings)
+    other_settings = re.sub(r"""(?m)^[ \t]*(['"]NAME['"]:|STATIC_ROOT|MEDIA_ROOT).*""", "", settings)
     guess = [media] * bool(has_uploads) + ([] if root else find_data_folders(project, other_settings))
-    folders = plan.choose_folders(guess)
+    folders = plan.choose_folders(guess, find_write(project))
     for folder in folders:
         plan.share_folder(project, "media" if folder == media else folder, folder)
     data_folders = [folder for folder in folders if folder != media]
@@ -203,23 +176,6 @@ def _plan_folders(project: Project, plan: Plan, toolchain: Toolchain, root: str,
         # Importing the project may already open files there.
         toolchain.build = [f"mkdir -p {names}", *toolchain.build, f"rm -r {names}"]
     return media in folders
-
-
-def _plan_variables(project: Project, plan: Plan, settings: str) -> None:
-    plan.environment |= {"DJANGO_SETTINGS_MODULE": OVERLAY_MODULE, "DJANGO_ALLOWED_HOSTS": ",".join(plan.addresses)}
-    plan.secrets.append("SECRET_KEY")
-    examples = read_examples(project)
-    names = find_variables(" ".join((settings, *read_procfile(project).values()))) | examples.keys()
-    other_names = connect_variables(plan, names)
-    plan_urls(project, plan, names, examples)
-    # Set DEBUG in the environment, too: the project's settings often derive values from it before the overlay runs.
-    required_names = {name for name in other_names if name in ("DEBUG", "DJANGO_DEBUG")}
-    for name in other_names.intersection(_REQUIRED_VARIABLE_READ.findall(settings)):
-        # The settings may test for the variable first, or declare a default in django-environ's scheme.
-        if not re.search(rf"""['"]{name}['"] in |(get|getenv)\(['"]{name}['"]|\b{name}=\(""", settings):
-            required_names.add(name)
-    fill_variables(plan, project, required_names, is_required=True)
-    fill_variables(plan, project, (other_names & examples.keys()) - required_names)
 
 
 def _report_missing_migrations(project: Project, plan: Plan) -> None:

@@ -6,12 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from holdfast.config.sources.tree import is_excluded
-from holdfast.features.init.development import (
-    DEVELOPMENT_COMMAND,
-    DEVELOPMENT_NAME,
-    DEVELOPMENT_SETTING,
-    PRODUCTION_NAME,
-)
+from holdfast.features.init.development import DEVELOPMENT_NAME, PRODUCTION_NAME, is_development_mode
 from holdfast.features.init.instructions import Stage, read_stages
 from holdfast.features.init.project.folder import (
     IMAGE_FILE,
@@ -22,11 +17,11 @@ from holdfast.features.init.project.folder import (
     Question,
     read_project,
 )
-from holdfast.features.init.project.processes import STORE_PORTS, read_procfile
+from holdfast.features.init.project.processes import find_ports, guess_port, read_procfile
 from holdfast.features.init.project.program import plan_program
 
 _FILE_NAME = re.compile(r"([\w.-]+/){0,3}(?i:(Docker|Container)file([._-][\w.-]+)?|[\w.-]+\.Dockerfile)")
-_USUAL_PLACE = re.compile(r"((\.?docker|build|container|deploy(ment)?|packag(e|ing))/)*(Docker|Container)file")
+_USUAL_PLACE = re.compile(r"((\.?docker|build|containers?|deploy(ment)?|packag(e|ing))/)*(Docker|Container)file")
 _OTHER_FILE = re.compile(r"(.*/)?(vendor|docs?|examples?|\.(?!docker)[^/]+)/.*|.*\.(dockerignore|md|j2|template)")
 _SERVICE_IMAGE = re.compile(r"(.*/)?(postgres|postgis|mysql|mariadb|redis|mongo|elasticsearch)([:@].*)?")
 # Base images that listen on port 80 without the Dockerfile saying so.
@@ -41,7 +36,7 @@ class Dockerfile:
 
     name: str
     stage: Stage
-    is_last_stage: bool
+    target: str
     context: str
     fault: str
 
@@ -62,6 +57,8 @@ def _read_dockerfile(project: Project, name: str) -> Dockerfile:
     stage, folder = stages[-1], posixpath.dirname(name)
     if _is_for_development(stage):
         stage = next((other for other in reversed(stages) if PRODUCTION_NAME.search(other.name)), stage)
+    elif re.search("arm|aarch", stage.name):
+        stage = next((other for other in reversed(stages) if re.search("amd64|x86", other.name)), stage)
     sources = list(_list_sources(stages, stage))
     own_manifest = project.find(f"{re.escape(folder)}/({MANIFESTS})")
     contexts = (folder, "") if own_manifest else ("", folder)
@@ -73,6 +70,8 @@ def _read_dockerfile(project: Project, name: str) -> Dockerfile:
     fault = ""
     if stage.error:
         fault = f"Docker would refuse it: {stage.error}"
+    elif base := next((each.base for each in stages if re.search(r"\$|[:-]$", each.base)), ""):
+        fault = f"its base image {base} depends on an ARG without a default"
     elif DEVELOPMENT_NAME.search(name.replace("_", "-")) or _is_for_development(stage):
         fault = "it is meant for development"
     elif not stage.base or _SERVICE_IMAGE.fullmatch(stage.base):
@@ -85,7 +84,7 @@ def _read_dockerfile(project: Project, name: str) -> Dockerfile:
         fault = f"it copies {missing[context][0]}, which must be built or created first"
     elif not copies_code and project.find(MANIFESTS):
         fault = "it does not copy the project's code"
-    return Dockerfile(name, stage, stage is stages[-1], context, fault)
+    return Dockerfile(name, stage, "" if stage is stages[-1] else stage.name, context, fault)
 
 
 def _speaks_fastcgi(stage: Stage) -> bool:
@@ -95,9 +94,7 @@ def _speaks_fastcgi(stage: Stage) -> bool:
 
 
 def _is_for_development(stage: Stage) -> bool:
-    settings = (f"{name}={value}" for name, value in stage.variables.items())
-    has_sign = DEVELOPMENT_NAME.search(stage.name) or DEVELOPMENT_COMMAND.search(stage.command)
-    return bool(has_sign) or any(map(DEVELOPMENT_SETTING.fullmatch, settings))
+    return bool(DEVELOPMENT_NAME.search(stage.name)) or is_development_mode(stage.command, stage.variables)
 
 
 def _list_sources(stages: list[Stage], target: Stage) -> Iterator[str]:
@@ -120,26 +117,29 @@ def plan_dockerfile(project: Project, plan: Plan) -> None:
     dockerfile = _choose_dockerfile(project, plan)
     stage = dockerfile.stage
     plan.found.append(f"{dockerfile.name}. A server builds it, and needs access to the base image's registry.")
-    plan.app |= {"image": dockerfile.name, "build_context": dockerfile.context}
-    if not dockerfile.is_last_stage:
-        plan.app["build_target"] = stage.name
+    plan.app |= {"image": dockerfile.name, "build_context": dockerfile.context, "build_target": dockerfile.target}
     if dockerfile.fault:
         plan.obstacles.append(f"{dockerfile.name} cannot be used: {dockerfile.fault}.")
     recipe = project.read_scripts([dockerfile.name])
     if project.find(f"{re.escape(dockerfile.context)}/({MANIFESTS})"):
         project = read_project(project.folder / dockerfile.context)
-    plan.work_dir = posixpath.join("/", *stage.list_words("WORKDIR"))
-    plan.image_variables = stage.variables
-    start = read_start(project, stage, stage.command)
-    plan.obstacles += find_image_faults(project, f"{recipe}\n{start}")
-    _plan_port(plan, stage, start)
+    add_stage(plan, stage)
+    has_server = stage.command or _WEB_SERVER_IMAGE.search(stage.base) or "/" in stage.base
+    doubt = "" if has_server and "help" not in stage.find_last("CMD") else "The image starts no server by itself."
+    if command := plan.choose_command("", doubt):
+        plan.app["command"] = command
+    start = read_start(project, stage, f"{stage.command} {command}")
     procfile = read_procfile(project)
+    if re.search("Procfile|foreman|honcho", start):
+        start, procfile = start + read_start(project, stage, " ".join(procfile.values())), {}
+    plan.obstacles += find_image_faults(project, f"{recipe}\n{start}")
+    _plan_port(project, plan, stage, start)
     if stage.command and procfile.pop("web", ""):
         plan.assumed.append("The image's own command counts, instead of `web` in the Procfile.")
     ignores_commands = stage.find_last("ENTRYPOINT") and not stage.find_last("CMD") and "$@" not in start
     if procfile.keys() - {"release"} and ignores_commands:
         plan.obstacles.append("The image's ENTRYPOINT gets the workers' commands as arguments. Make it a CMD.")
-    plan_program(project, plan, procfile, start, list(_list_volumes(plan, stage)))
+    plan_program(project, plan, procfile, start)
 
 
 def read_start(project: Project, stage: Stage, command: str) -> str:
@@ -181,32 +181,28 @@ def _choose_dockerfile(project: Project, plan: Plan) -> Dockerfile:
     return _read_dockerfile(project, posixpath.normpath(name))
 
 
-def _list_volumes(plan: Plan, stage: Stage) -> Iterator[str]:
-    """Yield the paths of the volumes. One that cannot be worked out becomes an obstacle."""
+def add_stage(plan: Plan, stage: Stage) -> None:
+    """Give a plan the folder, variables and volumes of its image. An unclear volume becomes an obstacle."""
+    plan.work_dir, plan.image_variables = posixpath.join("/", *stage.list_words("WORKDIR")), stage.variables
     for word in stage.list_words("VOLUME"):
         if re.fullmatch(r"[\w./@-]+", word):
-            yield posixpath.normpath(f"/{word.strip('/')}")
+            plan.app.setdefault("volumes", {}).setdefault(posixpath.normpath(f"/{word.strip('/')}"), "shared")
         else:
             plan.obstacles.append(f"The path of `VOLUME {word}` is unclear: add it to `volumes` yourself.")
 
 
-def _plan_port(plan: Plan, stage: Stage, start: str) -> None:
+def _plan_port(project: Project, plan: Plan, stage: Stage, start: str) -> None:
     """Set the port and the health check. ``start`` is the image's command, with the scripts that it runs."""
     exposed = [word for word in stage.list_words("EXPOSE") if re.fullmatch(r"\d{1,5}(/tcp)?", word)]
     ports = list(dict.fromkeys(int(word.removesuffix("/tcp")) for word in exposed))
     ports = [port for port in ports if port not in _OTHER_PORTS] or ports
     pattern = r"http://(?:localhost|127\.0\.0\.1)(?::(\d{1,5}))?[^/\s]*(/[\w/.-]*+)(?!\$)"
     check = re.search(pattern, stage.find_last("HEALTHCHECK"))
-    named = re.findall(r"(?:0\.0\.0\.0:|--port[= ]|-b :|--bind :)(\d{1,5})\b", stage.command if ports else start)
-    named = [port for port in named if port not in STORE_PORTS]
-    if check and check[1]:
-        named.insert(0, check[1])
-    named += re.findall(r"^\d{1,5}$", stage.variables.get("PORT", ""))
-    ports = [int(port) for port in named if int(port) in ports or not ports][:1] or ports
-    if not ports and _WEB_SERVER_IMAGE.search(stage.base):
+    stated = re.findall(r"^\d{1,5}$", check[1] if check and check[1] else stage.variables.get("PORT", ""))
+    named = (*find_ports(stage.command), *map(int, stated))
+    ports = [port for port in named if port in ports or not ports][:1] or ports
+    if not ports and not find_ports(start) and _WEB_SERVER_IMAGE.search(stage.base):
         ports = [80]
     doubt = f"The image exposes several ports: {', '.join(map(str, ports))}." if len(ports) > 1 else ""
-    if not ports and not re.search(r"\$\{?PORT|gunicorn", start):
-        doubt = "The image names no port. Any port will do if it reads the variable PORT."
-    port = plan.choose_port(ports[0] if ports else 8000, doubt)
+    port = plan.choose_port(*((ports[0], doubt) if ports else guess_port(project, start)))
     plan.app["health"] = check[2] if check and check[1] in (None, str(port)) else "tcp"

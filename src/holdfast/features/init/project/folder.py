@@ -18,22 +18,24 @@ from holdfast.config.sources.git_ignore import IgnoreRules
 from holdfast.config.sources.project_folder import IGNORED_NAMES, MAX_SOURCE_FILES, ProjectFolder, format_paths
 from holdfast.config.sources.tree import is_excluded
 from holdfast.features.init.compose.layer import Options
+from holdfast.features.init.planning.software import MYSQL
 
 # These files are excluded from every release, because they hold a developer's passwords and data.
 PRIVATE_PATTERNS = (".env*", "*.sqlite", "*.sqlite3*")
-SAMPLE_ENV_FILE = r"\.?env(\.local)?[._-](example|sample|dist|template)|\.?(example|sample)\.env"
+SAMPLE_ENV_FILE = r"[\w-]{,40}\.?env(\.local)?[._-](example|sample|dist|template)|\.?(example|sample)\.env"
 # SQLite keeps the newest rows of a database in files whose names have these suffixes.
 _SQLITE_SUFFIXES = ("", "-wal", "-shm", "-journal")
 # A PHP site runs the code in its folder, though git often ignores what others wrote. Scripts are never sent as text.
 _WORDPRESS_CODE = tuple(f"/wp-content/{name}" for name in ("languages", "mu-plugins", "plugins", "themes"))
 _PHP_CODE = ("*.php", "vendor", "/wp-admin", "/wp-includes", *_WORDPRESS_CODE)
 # Folders with third-party code, tests, documentation or build output. They do not show how the project runs.
-_IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
+_IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|tst|spec|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
 _LOCK_FILE = re.compile(r".*([.-]lock(b|\.json|\.yaml)?|go\.sum|\.ruby-version|\.tool-versions)")
+# A terminal gets these questions even if there is no doubt.
+_USUAL_OPTIONS = ("database", "cache", "uploads", "pooling")
+_NOT_NEEDED = re.compile(r"(?m)\0|#.*|^.*// indirect|^group (:(development|test),? )+do(\n( .*)?)*")
 _SQLITE_HEADER = "SQLite format 3\0"
 _MAX_CODE_CHARS = 200_000_000
-# GlusterFS needs this long to write a small file (docs/measured.md).
-_SHARED_FILE_WRITE_MS = 13
 # The Dockerfile that `init` writes.
 IMAGE_FILE = "Dockerfile.holdfast"
 # The files that list dependencies, in all languages.
@@ -41,10 +43,14 @@ MANIFESTS = (
     r"(package|composer)\.json|requirements(?!.*(dev|test|doc))[\w./-]*\.txt|(pyproject|Cargo)\.toml|Pipfile|Gemfile"
     r"|go\.mod|pom\.xml|build\.gradle(\.kts)?|mix\.exs|[\w.-]+\.(csproj|gemspec)"
 )
+# Where a project says how to run it.
+MANUALS = r"(?i)(readme|install)[\w.]*|(\w+/)?(docker-)?compose[\w.-]*\.ya?ml"
+# Code that a developer runs, and the site does not.
+_TOOL_FILE = re.compile(r"(?i)(.*/)?(scripts?|tools?|tasks|cli|commands|seeds?|gulpfile)[/.]|.*\.config\.\w+$")
 # The files of languages whose dependencies `init` cannot read.
 UNKNOWN_CODE = r".*\.(c|cgi|clj|cpp|cr|dart|erl|hs|lua|ml|nim|pl|scala|swift|zig)"
 SOURCE_FILES = (
-    r"(?!(.*/)?(public|static)/|.*[._](test|spec|min)\.)"
+    r"(?!(.*/)?(public|static)/(?!.*\.php$)|.*[._](test|spec|min)\.|.*holdfast[_-])"
     r"(.*\.([cm]?[jt]sx?|prisma|go|php|py|rb|rs|exs?|java|kt|cs|properties)|(.*/)?(config|resources)/(packages/)?[\w-]+\.ya?ml)"
 )
 
@@ -86,9 +92,8 @@ class Project:
     @cached_property
     def packages(self) -> set[str]:
         """The Node packages that package.json names, also for development."""
-        return {
-            name for key in ("dependencies", "devDependencies") for name in self.read_section("package.json", key)
-        }
+        sections = (self.read_section("package.json", key) for key in ("dependencies", "devDependencies"))
+        return {name for section in sections for name in section}
 
     @cached_property
     def dependencies(self) -> set[str]:
@@ -100,14 +105,27 @@ class Project:
                 with suppress(KnownError):
                     words.update(self.read_section(name, "dependencies"))
             else:
-                text = re.sub(r"(?m)\0|#.*|^.*// indirect", "", self.read(name))
-                words.update(re.findall(r"[\w-]+", text.lower()))
+                words.update(re.findall(r"[\w-]+", _NOT_NEEDED.sub("", self.read(name)).lower()))
         return words
 
     @cached_property
+    def sources(self) -> dict[str, str]:
+        """The texts of the project's own source files by name, without the lines that are comments."""
+        texts = self._read_each(SOURCE_FILES)
+        return {name: re.sub(r"(?m)^[ \t]*(#(?!\[)|//|\* ).*", "", text) for name, text in texts}
+
+    @cached_property
     def code(self) -> str:
-        """The joined texts of the project's own source files, without the lines that are comments."""
-        return re.sub(r"(?m)^[ \t]*(#|//|\* ).*", "", self.read_all(SOURCE_FILES))
+        """The joined `sources`."""
+        return "\n".join(self.sources.values())
+
+    def needs(self, pattern: str) -> str:
+        """Return the first of the `dependencies` that matches a regular expression; "" for none."""
+        return min(filter(re.compile(pattern).fullmatch, self.dependencies), default="")
+
+    def search(self, pattern: re.Pattern[str]) -> list[str]:
+        """Return the source files of the running site that contain a pattern."""
+        return [name for name, text in self.sources.items() if not _TOOL_FILE.match(name) and pattern.search(text)]
 
     def find(self, pattern: str) -> list[str]:
         """Return the project's own files whose whole path matches a regular expression."""
@@ -115,14 +133,15 @@ class Project:
 
     def read_all(self, pattern: str) -> str:
         """Return the joined texts of the files that `find` returns. Raises KnownError if they are too long."""
-        texts, length = [], 0
+        return "\n".join(text for _, text in self._read_each(pattern))
+
+    def _read_each(self, pattern: str) -> Iterator[tuple[str, str]]:
+        length = 0
         for name in self.find(pattern):
-            texts.append(self.read(name))
-            if (length := length + len(texts[-1])) > _MAX_CODE_CHARS:
-                raise KnownError(
-                    f"{self.folder} has too much code to read, at {name!r}. Run init in the site's folder"
-                )
-        return "\n".join(texts)
+            text = self.read(name)
+            if (length := length + len(text)) > _MAX_CODE_CHARS:
+                raise KnownError(f"{self.folder} has too much code, at {name!r}. Run init in the site's folder")
+            yield name, text
 
     def read_scripts(self, names: Iterable[str]) -> str:
         """Return the joined texts of shell scripts or Dockerfiles, without their comments."""
@@ -140,15 +159,17 @@ class Project:
     def list_exclusions(self, image: str = "", needs_env: bool = False) -> list[str]:
         """Return the patterns of the files that must stay on this computer, whatever the kind of project.
 
-        Samples of .env files are spared if the Dockerfile ``image`` names one, and .env itself with ``needs_env``.
+        Files such as .env.sample stay if the Dockerfile ``image`` names one, and .env itself with ``needs_env``.
         """
         names = (name + suffix for name in self.list_databases() for suffix in _SQLITE_SUFFIXES)
         paths = [name for name in names if not is_excluded(name, PRIVATE_PATTERNS)]
         patterns = list(PRIVATE_PATTERNS)
-        if needs_env or re.search(SAMPLE_ENV_FILE, self.read(image)):
+        spared = re.findall(r"\.env[._-](?!prod|local\b(?!\.))[\w.]{1,20}", self.read(image))
+        if needs_env or spared:
             patterns[:1] = [".env*.local"] if needs_env else [".env", ".env*.local"]
             env_files = (name for name in self.names if is_excluded(name, PRIVATE_PATTERNS[:1]) and name != ".env")
-            paths += [name for name in env_files if not re.fullmatch(SAMPLE_ENV_FILE, posixpath.basename(name))]
+            kept = "|".join((SAMPLE_ENV_FILE, *map(re.escape, spared)))
+            paths += [name for name in env_files if not re.fullmatch(kept, posixpath.basename(name))]
         return [*patterns, *map(anchor_pattern, (*self.local_paths, *paths))]
 
     def choose_ignored_files(self, options: Options, new_names: Iterable[str] = ()) -> tuple[list[str], str]:
@@ -165,11 +186,10 @@ class Project:
             raise KnownError(f"nothing was written: {self.folder} {getattr(error, 'message', error)}") from None
         build_words = {word.strip("./") for word in re.findall(r"[\w./-]+", self.read(options.get("image", "")))}
         build_paths = {str(path) for word in build_words for path in (Path(word), *Path(word).parents[:20])}
-        include += [
-            anchor_pattern(path) for path in ignored_paths if path in build_paths or _LOCK_FILE.fullmatch(path)
-        ]
+        needed_paths = [path for path in ignored_paths if path in build_paths or _LOCK_FILE.fullmatch(path)]
         if "static" in options and not options.get("build"):
-            include += [anchor_pattern(path) for path in ignored_paths if path == options["static"]]
+            needed_paths += [path for path in ignored_paths if path == options["static"]]
+        include += map(anchor_pattern, needed_paths)
         if "php" in options:
             ignored = set(ignored_paths)
             names = [name for name in self.names if ignored.intersection(map(str, (name, *Path(name).parents)))]
@@ -268,14 +288,26 @@ class Plan:
         return str(self.app.get("image", IMAGE_FILE)) != IMAGE_FILE
 
     @property
-    def has_mariadb(self) -> bool:
-        """Whether the database is MariaDB."""
-        return "engine" in self.layers.get("database", ())
+    def database(self) -> str:
+        """The answer to the question for the database, or else the guess; "" if it was not asked."""
+        question = self.questions.get("database")
+        return self.answers.get("database", question.guess if question else "")
 
     @property
-    def open_questions(self) -> list[Question]:
-        """The questions that the user has not answered."""
-        return [question for option, question in self.questions.items() if option not in self.answers]
+    def has_mariadb(self) -> bool:
+        """Whether the database is MariaDB."""
+        return self.layers.get("database", {}).get("engine") == MYSQL.engine
+
+    @property
+    def worthwhile_questions(self) -> list[Question]:
+        """The questions without an answer that a terminal gets."""
+        asked = (each for each in self.questions.values() if each.doubt or each.option in _USUAL_OPTIONS)
+        return [question for question in asked if question.option not in self.answers and len(question.choices) != 1]
+
+    @property
+    def doubts(self) -> list[Question]:
+        """The questions that neither the project's files nor the user have answered."""
+        return [question for question in self.worthwhile_questions if question.doubt]
 
     def choose(self, question: Question) -> str:
         """Return the user's answer to a question, or else the guess. Raises UsageError if it is not a choice."""
@@ -285,6 +317,10 @@ class Plan:
             choices = " or ".join(question.choices)
             raise UsageError(f"--{question.option} {quote_input(answer)}: for this project, choose {choices}")
         return answer
+
+    def choose_command(self, guess: str, doubt: str) -> str:
+        """Return the command that starts the web server."""
+        return self.choose(Question("command", "Which command starts the web server?", guess, doubt))
 
     def choose_port(self, guess: int, doubt: str = "") -> int:
         """Set and return the port on which the program listens. Raises UsageError."""
@@ -315,10 +351,7 @@ class Plan:
             self.layers["uploads"] = {"kind": "files"}
         # A Dockerfile may copy the folder.
         self.exclude += [] if self.has_own_image else [anchor_pattern(local_folder)]
-        self.found.append(
-            f"Files in {local_folder}/. They are backed up. Writing to a shared folder takes about "
-            f"{_SHARED_FILE_WRITE_MS} ms for each file."
-        )
+        self.found.append(f"Files in {local_folder}/. They are backed up.")
         if count := project.count_files(local_folder):
             self.to_do.append(
                 f"{local_folder}/ is not kept in releases. Copy its files ({count:,}) after the first apply: "
@@ -327,10 +360,8 @@ class Plan:
 
     def list_layers(self, project: Project) -> Mapping[str, Options]:
         """Return the options of the application and of the layers that it needs, each with its kind."""
-        exclude = list(
-            dict.fromkeys((*project.list_exclusions(self.app.get("image", ""), self.needs_env), *self.exclude))
-        )
-        options = {"kind": "app", "source": ".", "exclude": exclude, **self.app}
+        patterns = (*project.list_exclusions(self.app.get("image", ""), self.needs_env), *self.exclude)
+        options = {"kind": "app", "source": ".", "exclude": list(dict.fromkeys(patterns)), **self.app}
         options |= {"secrets": self.secrets, "environment": self.environment}
         include, note = project.choose_ignored_files(options, self.new_files)
         options = {key: value for key, value in options.items() if value or value is False}
@@ -339,15 +370,3 @@ class Plan:
         if include or note:
             options["include"] = include
         return {"app": options, **self.layers}
-
-    def list_sections(self) -> Iterator[tuple[str, list[str]]]:
-        """Yield the heading and the sentences of each part of the report that is not empty."""
-        sections = {"Found": self.found, "Assumed": self.assumed, "For you to do": self.to_do}
-        sections["Will not work as it is"] = self.obstacles
-        sections["For you to decide"] = [
-            f"{question.doubt} {question.text} The guess is `{question.guess or 'none'}`. "
-            f"Run holdfast init again with --{question.option} {'|'.join(question.choices) or 'ANSWER'}"
-            for question in self.open_questions
-            if question.doubt
-        ]
-        return ((heading, sentences) for heading, sentences in sections.items() if sentences)

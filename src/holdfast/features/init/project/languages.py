@@ -6,15 +6,15 @@ import re
 from holdfast.features.init.project.folder import Plan, Project
 from holdfast.features.init.project.node import DEFAULT_NODE, choose_node, list_asset_builds
 from holdfast.features.init.project.toolchain import Toolchain, find_version, plan_language
-from holdfast.features.init.project.variables import find_variables
 
 # The Debian packages that these gems need.
 _GEM_PACKAGES = {"pg": "libpq-dev", "mysql2": "default-libmysqlclient-dev", "image_processing": "libvips"}
+_GO_PROGRAM = re.compile(r"(?m)^package main\b")
+JAVA_MANIFEST = r"pom\.xml|build\.gradle(\.kts)?"
 _JAVA_VERSION = re.compile(
     r"(?:java\.(?:runtime\.)?version[>=]|compiler\.(?:release|source)>|JavaLanguageVersion\.of\(|jvmToolchain\("
-    r"""|sourceCompatibility\W+(?:JavaVersion\.VERSION_)?)\s*(?:1[._])?(\d{1,2})"""
+    r"""|sourceCompatibility\W{1,9}(?:JavaVersion\.VERSION_)?)\s{,9}(?:1[._])?(\d{1,2})"""
 )
-_VALIDATED_SETTINGS = re.compile(r'@Validated\s+@ConfigurationProperties\((?:\w+ *= *)?"([\w.-]+)"')
 
 
 def add_assets(project: Project, toolchain: Toolchain) -> None:
@@ -34,9 +34,8 @@ def plan_ruby(project: Project, plan: Plan) -> None:
     """Fill in the plan for a project with a Gemfile."""
     gemfile = project.read("Gemfile")
     named = re.search(r"""(?m)^ *ruby[ ("'~>=]+(\d\.\d+(\.\d+)?)""", f"{project.read('Gemfile.lock')}\n{gemfile}")
-    version = _choose_version(
-        plan, "Ruby", find_version(project, "ruby", ".ruby-version") or (named[1] if named else ""), "3.4"
-    )
+    version = find_version(project, "ruby", ".ruby-version") or (named[1] if named else "")
+    version = _choose_version(plan, "Ruby", version, "3.4")
     toolchain = Toolchain(f"Ruby {version}", f"ruby:{version}-slim", install=["bundle install"])
     toolchain.environment = {"BUNDLE_WITHOUT": "development:test", "BUNDLE_PATH": "/home/app/bundle"}
     toolchain.packages = [package for gem, package in _GEM_PACKAGES.items() if gem in project.dependencies]
@@ -66,34 +65,26 @@ def plan_go(project: Project, plan: Plan) -> None:
     toolchain = Toolchain(f"Go {version}", f"golang:{version}", "debian:13-slim", install=["go mod download"])
     if "=>" not in text and not project.find(r"go\.work"):
         toolchain.inputs = project.find(r"go\.(mod|sum)")
-    sources = (name for name in project.find(r"(cmd/([\w-]+/)?)?\w+(?<!_test)\.go"))
-    folders = sorted(
-        {posixpath.dirname(name) for name in sources if re.search(r"(?m)^package main\b", project.read(name))}
-    )
+    sources = project.find(r"(cmd/([\w-]+/)?)?\w+(?<!_test)\.go")
+    folders = sorted({posixpath.dirname(name) for name in sources if _GO_PROGRAM.search(project.read(name))})
     toolchain.build = [f"GOBIN=/app/bin go install {' '.join(f'./{folder}' for folder in folders) or './...'}"]
     add_assets(project, toolchain)
     module = re.search(r"""(?m)^module\s+"?(?:\S*?/)??([\w.-]+)(?:/v\d+)?"?\s*$""", text)
     programs = [posixpath.basename(folder) or (module[1] if module else "") for folder in folders]
-    doubt = ""
-    if len(programs) > 1 or project.dependencies & {"cobra", "urfave", "kong", "kingpin"}:
-        doubt = "The module has several programs or subcommands."
-    plan_language(project, plan, toolchain, next(iter(programs), ""), doubt)
-    code = project.read_all(r".*(?<!_test)\.go")
-    if "PORT" not in find_variables(code) and "$PORT" not in plan.app["command"]:
-        port = re.search(r'"(?:0\.0\.0\.0)?:(\d{2,5})"', code)
-        plan.choose_port(int(port[1]) if port else 8080, "" if port else "The code does not seem to read PORT.")
+    is_unclear = len(programs) > 1 or project.needs("cobra|urfave|kong|kingpin")
+    guess = min(programs, key=lambda name: not re.search("web|serve|api", name), default="")
+    plan_language(project, plan, toolchain, guess, "It has several programs or subcommands." if is_unclear else "")
 
 
 def plan_java(project: Project, plan: Plan) -> None:
     """Fill in the plan for a project of Maven or Gradle. Its largest archive becomes app.jar."""
-    named = _JAVA_VERSION.search(
-        project.read("system.properties") + project.read_all(r"pom\.xml|build\.gradle(\.kts)?")
-    )
+    named = _JAVA_VERSION.search(project.read_all(r"system\.properties") + project.read_all(JAVA_MANIFEST))
     version = find_version(project, "java", ".java-version").removeprefix("1.").partition(".")[0]
     version = _choose_version(plan, "Java", version or (named[1] if named else ""), "21")
     if "pom.xml" in project.names:
         base, tool, wrapper = f"maven:3-eclipse-temurin-{version}", "mvn", "mvnw"
-        arguments, folder = "--batch-mode -DskipTests package", "target"
+        profile = " -Pprod" if "<id>prod</id>" in project.read("pom.xml") else ""
+        arguments, folder = f"--batch-mode -DskipTests{profile} package", "target"
     else:
         base, tool, wrapper = f"gradle:jdk{version}", "gradle", "gradlew"
         arguments, folder = "--no-daemon assemble", "build/libs"
@@ -104,8 +95,3 @@ def plan_java(project: Project, plan: Plan) -> None:
     is_spring = "springframework" in project.dependencies
     command = "java -Dserver.port=$PORT -jar app.jar"
     plan_language(project, plan, toolchain, command, "" if is_spring else "The archive may not start a web server.")
-    settings = project.read_scripts(project.find(r"(.*/)?main/resources/application\.(properties|ya?ml)"))
-    for prefix in sorted(set(_VALIDATED_SETTINGS.findall(project.code))):
-        if not re.search(rf"\b{re.escape(prefix.rpartition('.')[2])}[.:]", settings):
-            name = prefix.upper().replace(".", "_").replace("-", "")
-            plan.to_do.append(f"Spring checks {prefix}.* at its start. Set them under `environment`, as {name}_*.")

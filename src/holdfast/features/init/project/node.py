@@ -10,8 +10,9 @@ from holdfast.engines.app.recipes import NODE_VERSIONS, node_version_conflict
 from holdfast.features.init.development import DEVELOPMENT_COMMAND
 from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question, anchor_pattern
 from holdfast.features.init.project.processes import read_procfile
+from holdfast.features.init.project.settings import plan_settings
 from holdfast.features.init.project.toolchain import Toolchain, find_version, plan_language
-from holdfast.features.init.project.variables import find_variables
+from holdfast.features.init.project.variables import find_needs
 
 # The version for an image, if the project names none.
 DEFAULT_NODE = "22"
@@ -30,23 +31,19 @@ _BUILT_SERVERS = {"nuxt": "node .output/server/index.mjs", "@sveltejs/adapter-no
 _NODE_SCRIPT = re.compile(r"(?:(?:cross-env )?NODE_ENV=\w+ )?(?:node|nodemon(?= [^-])) ([^&|;<>$`]+)")
 # Packages that compile a native library if no prebuilt one suits the server, and the tools that most of them use.
 _NATIVE_PACKAGE = re.compile(r"\b(prebuild-install|node-pre-gyp|sqlite3|bcrypt(?!js)|pg-native)\b")
-_FRONTEND_MANIFEST = r"((app|client|frontend|ui|web)/)?package\.json"
-# The output folder of each builder of static sites. Those that use vite come before it.
-_OUTPUT_FOLDERS = {
-    "@11ty/eleventy": "_site",
-    "@docusaurus/core": "build",
-    "@sveltejs/adapter-static": "build",
-    "gatsby": "public",
-    "astro": "dist",
-    "react-scripts": "build",
-    "@vue/cli-service": "dist",
-    "parcel": "dist",
-    "vite": "dist",
+_FRONTEND_MANIFEST = r"(?!.*(site|mobile|desktop|electron|extension|sdk|docs|tool))(\w[\w-]*/)?package\.json"
+# The builders of static sites, by their output folder. Those that use vite come before it.
+_BUILDERS = {
+    "_site": {"@11ty/eleventy"},
+    "build": {"@docusaurus/core", "@sveltejs/adapter-static", "react-scripts"},
+    "public": {"gatsby"},
+    "dist": {"astro", "@vue/cli-service", "parcel", "vite"},
 }
 _SERVER_PACKAGE = re.compile(
     r"express|fastify|koa|hono|next|nuxt|ws|socket\.io|@(nestjs|remix-run|hapi|adonisjs)/.*|@react-router/(node|serve)"
     r"|@astrojs/(node|vercel|netlify|cloudflare)|@sveltejs/adapter-(?!static).*|@tanstack/\w+-start"
 )
+_SERVES = re.compile(r"createServer\(|(Bun|Deno)\.serve\(|\.listen\((\d|(?i:[\w.]*port))")
 _OTHER_CODE = rf"{UNKNOWN_CODE}|.*\.(py|rb|php|go|rs|exs?|java|kt|cs)|_config\.yml|hugo\.\w+"
 _OWN_OUTPUT = re.compile(r"\b(outDir|outputDir|root|output)\s*:|--out|--dist-dir|BUILD_PATH")
 _ROUTER = re.compile(r"react-router(-dom)?|vue-router|@angular/router|@tanstack/\w+-router|@solidjs/router|wouter")
@@ -65,9 +62,8 @@ def choose_node(project: Project) -> str:
     for alternative in wanted.get("node", "").split("||"):
         numbers = [int(number) for number in re.findall(r"(?<![\d.])\d{1,3}", alternative)] or [debian]
         has_no_limit = alternative.strip().startswith(">") and len(numbers) == 1
-        highest = (
-            max(numbers[0] + 1, debian) if has_no_limit else numbers[-1] - bool(re.search(r"< *\d", alternative))
-        )
+        limit = numbers[-1] - bool(re.search(r"< *\d", alternative))
+        highest = max(numbers[0] + 1, debian) if has_no_limit else limit
         # Only the even versions are maintained for long.
         majors += sorted(range(numbers[0], highest + 1) or [highest], key=lambda major: major % 2)[:1]
         if numbers[0] <= debian <= highest and not is_too_old:
@@ -98,12 +94,14 @@ def list_asset_builds(project: Project, has_node: bool = False, skips_top: bool 
 
     Unless the build ``has_node`` in the project's version, npx fetches that, as it does the package manager.
     """
+    top_scripts = " ".join(text for name, text in project.scripts.items() if "build" in name)
     for manifest in project.find(_FRONTEND_MANIFEST):
         folder, scripts = manifest.removesuffix("package.json"), project.read_section(manifest, "scripts")
         script = next((name for name in ("build", "production", "prod") if name in scripts), "")
         # Yarn can install packages straight into a folder that is served.
         is_served = "modules-folder" in project.read(f"{folder}.yarnrc")
-        if (script or is_served) and (folder or not skips_top):
+        is_built_from_top = re.search(rf"workspace|turbo| -r |\b{re.escape(folder[:-1])}\b", top_scripts)
+        if (script or is_served) and not (is_built_from_top if folder else skips_top):
             name, package, install = _find_manager(project, folder)
             node = "" if has_node else choose_node(project)
             options = " ".join(f"--package={each}" for each in (node and f"node@{node}", package) if each)
@@ -136,24 +134,16 @@ def plan_node(project: Project, plan: Plan) -> None:
         toolchain.build.append("npx prisma generate")
     if script := next((script for script in ("heroku-postbuild", "build") if script in project.scripts), ""):
         toolchain.build.append(f"{name} run {script}")
-    else:
-        toolchain.build += list_asset_builds(project, has_node=True, skips_top=True)
+    toolchain.build += list_asset_builds(project, has_node=True, skips_top=True)
     plan.environment["NODE_ENV"] = "production"
     plan.exclude += ["/.next"] if "next" in project.dependencies else []
     command = _find_command(project, name)
     script = project.scripts["start"] if command.endswith(" run start") else command
     is_doubtful = DEVELOPMENT_COMMAND.search(script) or re.search(r"--env-file[= ]", script)
     plan_language(project, plan, toolchain, command, "The start script is for development." if is_doubtful else "")
-    port = re.search(r"(?i)(?:\.listen\(\s*|\bport\s*=\s*)(\d{4,5})\b", project.code)
-    if port and "PORT" not in find_variables(project.code) and ".listen(" in project.code:
-        plan.choose_port(int(port[1]))
     commands = str([plan.app.get(option) for option in ("command", "before_release", "workers")])
     if not toolchain.base:
         plan.app["packages"].append("npm" if re.search(r"\bnp[mx] ", commands) else "nodejs")
-    if "database" in plan.layers and not toolchain.base and re.search(r"@\$\{[\w.]+\}:(5432|3306)/", project.code):
-        plan.obstacles.append("The code has a fixed port for its database. Connect with process.env.DATABASE_URL.")
-    if re.search(r"""\.listen\([^)]{,80}['"](localhost|127\.0\.0\.1)['"]""", project.code):
-        plan.obstacles.append("The server listens on localhost, which the edge cannot reach. Use process.env.HOST.")
 
 
 def _list_inputs(project: Project) -> list[str]:
@@ -182,15 +172,10 @@ def _find_command(project: Project, manager: str) -> str:
 
 def is_static(project: Project) -> bool:
     """Return whether a project has pages, or a builder of pages, and no code for a server, which must stay secret."""
-    if "web" in read_procfile(project) or any(
-        map(_SERVER_PACKAGE.fullmatch, project.dependencies | project.packages)
-    ):
+    has_server = any(map(_SERVER_PACKAGE.fullmatch, project.dependencies | project.packages))
+    if has_server or "web" in read_procfile(project) or project.find(_OTHER_CODE) or _SERVES.search(project.code):
         return False
-    if project.find(_OTHER_CODE) or re.search(
-        r"createServer\(|(Bun|Deno)\.serve\(|\.listen\((\d|(?i:[\w.]*port))", project.code
-    ):
-        return False
-    has_pages = _OUTPUT_FOLDERS.keys() & project.packages or _find_pages(project)
+    has_pages = any(names & project.packages for names in _BUILDERS.values()) or _find_pages(project)
     return bool(has_pages) and not _find_command(project, "npm").startswith("node ")
 
 
@@ -202,10 +187,12 @@ def _find_pages(project: Project) -> str:
 def plan_static(project: Project, plan: Plan) -> None:
     """Fill in the plan for a site that the edge serves as files."""
     builds, doubt = list(list_asset_builds(project)), ""
-    folder = next((folder for name, folder in _OUTPUT_FOLDERS.items() if builds and name in project.packages), "")
+    folder = next((folder for folder, names in _BUILDERS.items() if builds and names & project.packages), "")
     settings = project.read_all(r"[\w.]*(config|eleventy)\.[cm]?[jt]s|package\.json")
     if builds and (not folder or _OWN_OUTPUT.search(settings)):
         doubt = "The build's output folder is unknown."
+    if re.search(r"""\bproxy"?: ?["{]""", settings):
+        doubt = f"{doubt} In development, a proxy passes requests to a backend, which a static site lacks.".lstrip()
     guess = folder or ("dist" if builds else _find_pages(project) or ".")
     folder = posixpath.normpath(plan.choose(Question("static", "Which folder has the finished site?", guess, doubt)))
     plan.found.append(f"A static site. Visitors can read all files in {folder}/.")
@@ -214,6 +201,6 @@ def plan_static(project: Project, plan: Plan) -> None:
         plan.app["fallback"] = "index.html"
     if builds and folder != ".":
         plan.exclude.append(anchor_pattern(folder))
-    names = sorted(name for name in find_variables(project.code) if re.match(r"VITE_|\w+_APP_|PUBLIC_", name))
-    if builds and names:
-        plan.to_do.append(f"The build reads these variables. Set them under `environment`: {', '.join(names)}.")
+    # Only these variables reach the pages.
+    needs = {name: need for name, need in find_needs(project).items() if re.match(r"VITE_|\w+_APP_|PUBLIC_", name)}
+    plan_settings(project, plan, needs if builds else {})

@@ -4,43 +4,34 @@ import posixpath
 import re
 from pathlib import Path
 
+from holdfast.config.env_file import read_assignments
 from holdfast.config.sources.tree import Tree
-from holdfast.engines.app.private_folders import is_private_by_default
 from holdfast.engines.app.refusals import starts_sessions
 from holdfast.engines.app.written import written_folders
 from holdfast.features.app_move import wp_config
-from holdfast.features.init.project.data_folders import find_data_folders, keep_on_one_server, plan_single_instance
-from holdfast.features.init.project.folder import Plan, Project, Question
+from holdfast.features.init.project.data_folders import find_write
+from holdfast.features.init.project.folder import Plan, Project
 from holdfast.features.init.project.node import list_asset_builds
 from holdfast.features.init.project.processes import plan_migration, plan_procfile, read_procfile
+from holdfast.features.init.project.program import plan_program
+from holdfast.features.init.project.settings import plan_settings
 from holdfast.features.init.project.stores import (
     MARIADB,
-    NONE,
     POSTGRES,
-    SQLITE,
     ask_database,
     find_databases,
     plan_cache,
     plan_database,
-    plan_urls,
-    select_database,
 )
-from holdfast.features.init.project.variables import (
-    connect_variables,
-    fill_variables,
-    find_variables,
-    read_examples,
-    report_unconnected,
-)
+from holdfast.features.init.project.variables import connect_variables, find_needs, find_variables
 
+# The framework's own settings, which work without their variables.
+_LARAVEL_SETTINGS = r"config/(app|auth|broadcasting|cache|database|filesystems|logging|mail|queue|se\w+)\.php"
 # Laravel needs these folders to be writable, although it seldom uses them with the settings below.
 _SCRATCH_FOLDERS = ("storage/framework/cache", "storage/logs")
 # "php+" makes Composer ignore upper limits on the PHP version, which the servers' PHP may exceed.
 _COMPOSER_INSTALL = "composer install --no-dev --no-interaction --optimize-autoloader --ignore-platform-req=php+"
 _DOCUMENT_ROOTS = ("public", "public_html", "web", "webroot", "htdocs", "www", ".")
-# Code that connects to each database, with PDO or with that database's own extension.
-_DRIVER_USES = {"mysql": r"mysql:|\bmysqli", "pgsql": r"pgsql:|\bpg_connect", "sqlite": r"sqlite:|\bSQLite3\b"}
-_SAMPLE_WORD = "[._-](dist|example|sample|template)"
 _WORDPRESS_EXAMPLE = Path(__file__).parents[3] / "demo-files/wordpress"
 # The folder for the generated WordPress files. The build copies them over the project's own files.
 _WORDPRESS_OVERLAY = "holdfast-wordpress"
@@ -56,16 +47,17 @@ def plan_laravel(project: Project, plan: Plan) -> None:
     _plan_laravel_database(project, plan, migrations)
     _plan_laravel_state(project, plan, migrations)
     _plan_laravel_build(project, plan)
-    _plan_processes(project, plan)
+    plan_procfile(project, plan, _read_other_processes(project))
+    plan_migration(project, plan, "")
     guess = ["storage/app", *project.find(r"(storage|public)/uploads/\.gitignore")]
-    for folder in plan.choose_folders(name.removesuffix("/.gitignore") for name in guess):
+    for folder in plan.choose_folders((name.removesuffix("/.gitignore") for name in guess), find_write(project)):
         plan.share_folder(project, folder)
     plan.app["files"] = [*plan.app.get("files", ()), *_SCRATCH_FOLDERS]
     plan.layers["uploads"] = {"kind": "files"}
-    # Laravel has a default for each variable, so only those without a sample value are of interest.
-    fill_variables(
-        plan, project, connect_variables(plan, (name for name, value in read_examples(project).items() if not value))
-    )
+    own_names = find_variables(project.read_all(_LARAVEL_SETTINGS))
+    names = find_variables(project.code) - own_names
+    needs = {name: need for name, need in find_needs(project).items() if name in names}
+    plan_settings(project, plan, needs, is_connected=True)
     # Compiled templates would be slow in a shared folder. Each server gives the application a /tmp of its own.
     plan.environment["VIEW_COMPILED_PATH"] = "/tmp"  # noqa: S108
     plan.exclude += ["/vendor", "/storage/framework", "/storage/logs", "/bootstrap/cache/*.php", "/auth.json"]
@@ -75,17 +67,13 @@ def plan_laravel(project: Project, plan: Plan) -> None:
     )
 
 
-def _plan_processes(project: Project, plan: Plan) -> None:
+def _read_other_processes(project: Project) -> dict[str, str]:
     # The web server is Holdfast's own.
-    plan_procfile(project, plan, {name: command for name, command in read_procfile(project).items() if name != "web"})
-    plan_migration(project, plan, "")
+    return {name: command for name, command in read_procfile(project).items() if name != "web"}
 
 
 def _plan_laravel_database(project: Project, plan: Plan, migrations: str) -> None:
-    # Take DB_CONNECTION from .env, the example file, or else its default.
-    settings = "\n".join(
-        map(project.read, (".env", ".env.example", "config/database.php", "app/Config/database.php"))
-    )
+    settings = project.read_all(r"\.env(\.example)?") + project.read_all(r"(config|app/Config)/database\.php")
     connection = re.findall(r"""(?m)(?:^DB_CONNECTION=["']?|'DB_CONNECTION', *')(\w+)""", settings)[:1]
     guess = MARIADB if find_databases(connection) == [MARIADB] else POSTGRES
     plan_database(project, plan, ask_database(guess, choices=(POSTGRES, MARIADB)))
@@ -125,7 +113,8 @@ def _plan_laravel_state(project: Project, plan: Plan, migrations: str) -> None:
     if has_queue:
         plan.app["workers"] = {"queue": {"command": "php artisan queue:work"}}
         plan.found.append("Queued jobs. Every server runs a worker.")
-    if re.search(r"(?m)^\s*(\$schedule->|Schedule::)", project.read_all(r"(routes/console|app/Console/Kernel)\.php")):
+    tasks = project.read_all(r"(routes/console|app/Console/Kernel)\.php")
+    if re.search(r"(?m)^[ \t]*(\$schedule->|Schedule::)", tasks):
         plan.app["schedule"] = {"artisan": {"command": "php artisan schedule:run", "at": "minutely"}}
         plan.found.append("Scheduled tasks. One server at a time runs them.")
 
@@ -183,7 +172,7 @@ def plan_wordpress(project: Project, plan: Plan) -> None:
 
 def find_document_root(project: Project) -> str:
     """Return the folder with the site's index.php: the one that the Procfile names, or a usual one; else ""."""
-    named = re.findall(r"heroku-php-.* ([\w/-]+?)/?$", read_procfile(project).get("web", ""))
+    named = re.findall(r"heroku-php-.{,200} ([\w/-]{1,200}?)/?$", read_procfile(project).get("web", ""))
     roots = (*named, *_DOCUMENT_ROOTS)
     return next((root for root in roots if posixpath.normpath(f"{root}/index.php") in project.names), "")
 
@@ -200,73 +189,13 @@ def plan_php(project: Project, plan: Plan) -> None:
         composer = [_COMPOSER_INSTALL] if "composer.json" in project.names and "install" not in plan.app else []
         plan.app |= {"install": False, "build": [*composer, *builds]}
         plan.app["build_packages"] = ["composer", "git", "npm"]
-    code, examples = project.read_all(r".*\.php"), read_examples(project)
-    names = find_variables(project.code + code) | examples.keys()
     if "symfony.lock" in project.names and root != ".":
-        _plan_symfony(project, plan)
-    _report_missing_settings(project, plan, code)
-    database = plan_database(project, plan, _guess_php_database(project, code))
-    plan.app |= {"database_tls": False} if "database" in plan.layers else {}
-    _plan_php_folders(project, plan, code)
-    if database == SQLITE:
-        keep_on_one_server(plan)
-    elif "database" not in plan.layers:
-        plan_single_instance(plan, plan.app.get("files", ()))
-    _plan_processes(project, plan)
-    select_database(project, plan, names)
-    fill_variables(plan, project, connect_variables(plan, names) & examples.keys())
-    plan_urls(project, plan, names, examples)
-    report_unconnected(plan, names)
-    # PHP keeps its sessions in the cache by itself, so the code need not know its address.
-    plan_cache(project, plan, "composer.json" in project.names or starts_sessions(Tree(project.names, project.read)))
-    connect_variables(plan, names)
-
-
-def _report_missing_settings(project: Project, plan: Plan, code: str) -> None:
-    """Add an obstacle for each file that the code requires, but of which the project has only a sample."""
-    for sample in project.find(rf".*({_SAMPLE_WORD}\.php|\.php{_SAMPLE_WORD})"):
-        name = re.sub(_SAMPLE_WORD, "", posixpath.basename(sample))
-        # The copy belongs beside the sample, or in a folder there such as data/.
-        copies = project.find(
-            rf"{re.escape(sample.removesuffix(posixpath.basename(sample)))}(\w+/)?{re.escape(name)}"
-        )
-        if not copies and re.search(rf"\brequire[^;]{{,200}}['\"/]{re.escape(name)}", code):
-            plan.obstacles.append(f"The code requires {name}. Make it from {sample}, with getenv() for passwords.")
-
-
-def _plan_symfony(project: Project, plan: Plan) -> None:
-    plan.needs_env = True
-    # The code is read-only. Each server gives the application a /tmp of its own.
-    plan.environment |= {"APP_ENV": "prod", "APP_CACHE_DIR": "/tmp/cache", "APP_LOG_DIR": "/tmp/log"}  # noqa: S108
-    plan.secrets.append("APP_SECRET")
+        plan.needs_env, plan.image_variables = True, read_assignments(project.read(".env"))
+        # The code is read-only. Each server gives the application a /tmp of its own.
+        plan.environment |= {"APP_ENV": "prod", "APP_CACHE_DIR": "/tmp/cache", "APP_LOG_DIR": "/tmp/log"}  # noqa: S108
+        plan.secrets.append("APP_SECRET")
     if "importmap.php" in project.names:
-        plan.obstacles.append(
-            "Add the commands that compile the assets to `build`: php bin/console asset-map:compile"
-        )
-
-
-def _plan_php_folders(project: Project, plan: Plan, code: str) -> None:
-    """Share the folders that the site writes to. They stay in the release, which provides their .htaccess files."""
-    data_folders = find_data_folders(project, code)
-    known_folders = written_folders(project.names, plan.app["php"])
-    guess = (*data_folders, *(path for path in known_folders if path.partition("/")[0] not in data_folders))
-    writes_files = re.search(r"\b(file_put_contents|move_uploaded_file|mkdir)\(|UploadedFile", code)
-    folders = plan.choose_folders(guess, "The code writes files somewhere." if writes_files and not guess else "")
-    if not folders:
-        plan.assumed.append("The site writes no files. If it does, list their folders under `files`.")
-        return
-    plan.app["files"] = folders
-    plan.layers["uploads"] = {"kind": "files"}
-    plan.found.append(f"The site writes to these folders, which all servers share: {', '.join(folders)}.")
-    for folder in folders:
-        if is_private_by_default(folder, plan.app["php"]):
-            plan.assumed.append(f"Visitors must not download from {folder}/. If they may, list it under `public`.")
-
-
-def _guess_php_database(project: Project, code: str) -> Question:
-    drivers = find_databases([name for name, pattern in _DRIVER_USES.items() if re.search(pattern, code)])
-    if len(drivers) > 1 or drivers == [SQLITE]:
-        return ask_database(drivers[0], f"The site has code for {', '.join(drivers)}.")
-    if not drivers and (project.dependencies & {"doctrine", "illuminate", "ext-pdo"} or "new PDO" in code):
-        return ask_database(POSTGRES, "The site uses a database, but does not show which.")
-    return ask_database(drivers[0] if drivers else NONE)
+        plan.obstacles.append("Add the command that compiles the assets to `build`: bin/console asset-map:compile")
+    plan_program(project, plan, _read_other_processes(project), "")
+    # Its folders stay in the release, which provides their .htaccess files.
+    plan.exclude.clear()

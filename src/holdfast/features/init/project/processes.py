@@ -1,7 +1,9 @@
 """Plan a program's processes besides its web server: workers and migrations. A Procfile has the last word."""
 
 import re
+import shlex
 from collections.abc import Mapping
+from pathlib import PurePosixPath
 
 from holdfast.features.init.development import DEVELOPMENT_COMMAND
 from holdfast.features.init.planning.units import slugify
@@ -12,10 +14,14 @@ _PROCESS = re.compile(r"(?m)^\ufeff?([A-Za-z0-9_-]+)[ \t]*:[ \t]*(\S(?:.*\S)?)")
 # These processes are started by hand.
 _INTERACTIVE_NAMES = ("console", "rake", "shell")
 # A script that names one of these waits for a database or a cache.
-STORE_PORTS = ("3306", "5432", "6379", "27017")
+_STORE_PORTS = ("3306", "5432", "6379", "27017")
+DEFAULT_PORT = 8000
+_READS_PORT = re.compile(r"(\$\{?|env\.)PORT|gunicorn|puma|n[eu]xt start|(remix|router)-serve|node (\.output|build)")
+_PORT_VARIABLE = re.compile(r"((?i:env)[\w.:]{,12}\W{1,3}|\$\{)PORT\b|\bPORT\b[^{}]{,200}\} = process\.env")
+_PORT_IN_COMMAND = re.compile(r"(?:0\.0\.0\.0:|-p |--port[= ]|\bPORT=|(?:-b|--bind|socket =) :)(\d{2,5})\b")
+_PORT_IN_CODE = re.compile(r"""(?i)(?:\.listen\(\s{,9}|\bport"?[ =:,]{1,3}|"(?:0\.0\.0\.0)?:)(\d{4,5})\b""")
 # Several schedulers would start each job several times.
 _SCHEDULER = re.compile(r"clock|beat|schedul|cron|\s-B\b")
-_QUEUES = frozenset({"celery", "rq", "django-rq", "dramatiq", "huey", "sidekiq", "resque", "delayed_job"})
 # Each tool's command for migrations, and a pattern for the files that show that the project has some.
 _MIGRATIONS = {
     "django": ("python manage.py migrate --noinput", r"manage\.py"),
@@ -29,13 +35,34 @@ _MIGRATIONS = {
     "knex": ("npx knex migrate:latest", r"knexfile\.\w+"),
     "sequelize": ("npx sequelize-cli db:migrate", r"(\.sequelizerc|migrations/.*)"),
 }
-_MIGRATION_SCRIPTS = ("migrate", "db:migrate", "migrate:deploy", "migrate:up", "migration:run")
+_MIGRATION_SCRIPT = re.compile("(db:)?migrate(:deploy|:up)?|migration:run")
 _RUNS_MIGRATIONS = re.compile(r"migrat|db:prepare|db (upgrade|push)|alembic")
+_CREATES_TABLES = re.compile(
+    r"(?i:migrat(e|ions?)(\.up|\.latest|_?db|_?database)?!?\((?!app|\)\s{,9}[:{])|create table if not exists)"
+    r"|(goose|umzug)\.[uU]p|create_all\b|sequelize\.sync\(|synchronize: true|ddl-auto[=: ]{1,2}update|mode=always"
+)
+_INTERPRETERS = {".js": "node", ".mjs": "node", ".php": "php", ".py": "python"}
+_IMPORT = r"(import|from|require|include).{,200}\b"
+# With such code, tables may be created only on request.
+_MANUAL_STEP = re.compile(r"""__main__|\.command\(|['"]-{,2}(migrate|init-?db)['"]""")
 
 
 def read_procfile(project: Project) -> dict[str, str]:
     """Return the commands of the Procfile by the names of their processes."""
     return dict(_PROCESS.findall(project.read("Procfile")))
+
+
+def find_ports(start: str) -> list[int]:
+    """Return the ports that a command, with its scripts, tells a server to listen on."""
+    return [int(port) for port in _PORT_IN_COMMAND.findall(start) if port not in _STORE_PORTS]
+
+
+def guess_port(project: Project, start: str, is_given: bool = False) -> tuple[int, str]:
+    """Return the port of the program that ``start`` runs, and a doubt. It ``is_given`` if the program takes PORT."""
+    if (named := find_ports(start)) or is_given or _READS_PORT.search(start) or project.search(_PORT_VARIABLE):
+        return next(iter(named), DEFAULT_PORT), ""
+    ports = [port for port in dict.fromkeys(_PORT_IN_CODE.findall(project.code + start)) if port not in _STORE_PORTS]
+    return int(ports[0]) if ports else DEFAULT_PORT, "" if len(ports) == 1 else "It does not seem to read PORT."
 
 
 def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], start: str = "") -> None:
@@ -53,34 +80,35 @@ def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], sta
         plan.found.append(f"A Procfile with {', '.join(procfile)}.")
     if workers:
         plan.app["workers"] = workers
-    queue = min(_QUEUES & project.dependencies, default="")
-    if queue and not plan.app.get("workers") and not re.search("supervisor|s6-|honcho|foreman|worker", start):
+    queue = project.needs("celery|(django-)?rq|dramatiq|huey|sidekiq|resque|delayed_job")
+    has_workers = plan.app.get("workers") or re.search("supervisor|s6-|Procfile|foreman|honcho|worker", start)
+    if queue and not has_workers:
         plan.obstacles.append(f"Nothing would run the jobs of {queue}. Add a line `worker: COMMAND` to the Procfile.")
 
 
 def plan_migration(project: Project, plan: Plan, start: str) -> None:
     """Set ``before_release``, unless ``start``, the web server's command with its scripts, migrates by itself."""
     command, doubt = plan.app.get("before_release", ""), ""
-    if "database" in plan.layers and not command and not _RUNS_MIGRATIONS.search(start):
-        command = _find_migration(project)
-        if command and plan.has_own_image:
-            doubt = "The image does not seem to migrate its database, and may lack the tool for that."
-        elif not command and project.find(r"(?i)(.*/)?(migrations?/.*|schema\.(sql|prisma))"):
-            migrates_itself = re.search(r"(?i)migrat\w*[.(]|flyway|liquibase|goose\.Up|schema\.sql", project.code)
-            doubt = "" if migrates_itself else "The project has a schema, but init sees nothing that loads it."
+    has_tables = "database" in plan.layers or plan.database == "sqlite"
+    if has_tables and not command and not _RUNS_MIGRATIONS.search(start):
+        command, doubt = _guess_migration(project, plan, start)
     question = Question("before-release", "Which command migrates the database?", command or "none", doubt)
     plan.app["before_release"] = "" if (answer := plan.choose(question)) == "none" else answer
-    if "database" in plan.layers and answer == "none":
-        plan.assumed.append("The application creates and migrates its tables when it starts.")
 
 
-def _find_migration(project: Project) -> str:
-    for tool, (command, pattern) in _MIGRATIONS.items():
-        if tool in project.dependencies and project.find(pattern):
-            return command
-    names = (
-        name
-        for name in _MIGRATION_SCRIPTS
-        if not re.search(r"\b(dev|reset|fresh)\b", project.scripts.get(name, "dev"))
-    )
-    return next((f"npm run {name}" for name in names), "")
+def _guess_migration(project: Project, plan: Plan, start: str) -> tuple[str, str]:
+    """Return the command that migrates, or "" if the program does that by itself, and a doubt."""
+    commands = [line for tool, (line, files) in _MIGRATIONS.items() if project.needs(tool) and project.find(files)]
+    scripts = filter(_MIGRATION_SCRIPT.fullmatch, project.scripts)
+    commands += [f"npm run {name}" for name in scripts if not re.search("dev|reset", project.scripts[name])]
+    files = [] if project.needs(".*alembic") else project.search(_CREATES_TABLES)
+    for path in map(PurePosixPath, files[:20]):
+        is_used = path.stem in f"index __init__ {start}" or re.search(_IMPORT + re.escape(path.stem), project.code)
+        if path.suffix in _INTERPRETERS and not (is_used or commands):
+            doubt = "" if path.stem == "migrate" else f"Nothing seems to run {path}, which creates tables."
+            return f"{_INTERPRETERS[path.suffix]} {shlex.quote(str(path))}", doubt
+    if commands:
+        is_unproven = plan.has_own_image and "DatabaseTasks.migrate" not in project.code
+        return commands[0], "The image does not seem to migrate, and may lack the tool." if is_unproven else ""
+    is_automatic = files and not any(_MANUAL_STEP.search(project.sources[file]) for file in files)
+    return "", "" if is_automatic or project.needs(".*(flyway|liquibase).*") else "No code seems to make tables."

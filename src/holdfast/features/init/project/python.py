@@ -49,7 +49,7 @@ _COMPILED_PACKAGES = {
     "uwsgi": (("libpcre2-dev",), ()),
 }
 _APPLICATION = re.compile(r"(?m)^(\w+)(?:: \w+)? = (?:\w+\.)?(Flask|FastAPI|Starlette|create_app)\(")
-_APPLICATION_FILES = r"(\w+/)?(wsgi|asgi|app|application|main|server|run|__init__)\.py|\w+\.py"
+_APPLICATION_FILES = r"(\w+/)?(wsgi|asgi|app|application|main|server|run|__init__)\.py"
 
 
 def find_requirements(project: Project, root: str = "") -> tuple[str, dict[str, str]]:
@@ -87,15 +87,9 @@ def _choose_python(project: Project, requirements: Mapping[str, str]) -> str:
 
 
 def _is_pinned_below(line: str, version: tuple[int, ...]) -> bool:
-    """Return whether a requirement allows only versions older than ``version``."""
-    if not (match := re.match(r"[^;]*?(==|~=|<=?) *(\d{1,4}(?:\.\d{1,4})*)(\.\*)?", line)):
-        return False
-    limit = tuple(map(int, match[2].split(".")))
-    if match[1] == "~=" or match[3]:
-        # Both ==1.2.* and ~=1.2.3 allow any version that begins with 1.2.
-        prefix = limit if match[3] else limit[:-1]
-        return prefix < version[: len(prefix)]
-    return limit < version or (match[1] == "<" and limit == version)
+    """Return whether a requirement has an upper limit that may keep it from ``version``."""
+    limits = re.findall(r"(==|~=|<=?) *(\d{1,4}(?:\.\d{1,4})*)", line.partition(";")[0])
+    return any((*map(int, text.split(".")), -1 if sign == "<" else 0) < (*version, 0) for sign, text in limits)
 
 
 def prepare_python(project: Project, plan: Plan, root: str, wanted: Sequence[str]) -> Toolchain:
@@ -158,7 +152,7 @@ def _add_installation(project: Project, toolchain: Toolchain, manifest: str, ver
 
 def _find_application(project: Project) -> tuple[str, str]:
     """Return the server that suits the project's application object, and that object as MODULE:NAME, or ""."""
-    for name in project.find(_APPLICATION_FILES):
+    for name in (*project.find(_APPLICATION_FILES), *project.find(r"\w+\.py")):
         if match := _APPLICATION.search(project.read(name)):
             module = name.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             is_asgi = bool(project.dependencies & {"fastapi", "starlette"})

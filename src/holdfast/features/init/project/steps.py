@@ -1,23 +1,22 @@
 """Write a first cluster file for the project in its folder, and say what was found and assumed."""
 
 import os
-import sys
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from pathlib import Path
 
-from holdfast.cli.page import BLANK, Page, make_line
-from holdfast.cli.terminal import on_interrupt, print_error, read_answer, say, show
-from holdfast.common.errors import KnownError, UsageError
+from holdfast.cli.terminal import say
+from holdfast.common.errors import KnownError
 from holdfast.common.text import join_names
-from holdfast.config.errors import SpecError
 from holdfast.config.load import cluster_text
 from holdfast.config.options.wireguard import is_public
-from holdfast.core.opening import open_design
 from holdfast.features.init.compose.files import find_compose_files, find_unfitness
 from holdfast.features.init.compose.layer import Options
 from holdfast.features.init.compose.steps import complete_layers, format_layers
+from holdfast.features.init.interview import settle_plan, show_report
 from holdfast.features.init.new_files import find_obstacle, refuse_foreign_state, write_files
 from holdfast.features.init.planning.first_file import (
     LAB_VIP,
@@ -30,16 +29,12 @@ from holdfast.features.init.planning.first_file import (
 )
 from holdfast.features.init.project.django import find_django_script, plan_django
 from holdfast.features.init.project.dockerfile import list_dockerfiles, plan_dockerfile
-from holdfast.features.init.project.folder import Plan, Project, Question, read_project
-from holdfast.features.init.project.languages import plan_go, plan_java, plan_ruby
+from holdfast.features.init.project.folder import Plan, Project, read_project
+from holdfast.features.init.project.languages import JAVA_MANIFEST, plan_go, plan_java, plan_ruby
 from holdfast.features.init.project.node import is_static, plan_node, plan_static
 from holdfast.features.init.project.php import find_document_root, plan_laravel, plan_php, plan_wordpress
 from holdfast.features.init.project.python import PYTHON_MANIFEST, is_python, plan_python
-from holdfast.features.init.project.variables import report_local_data
-from holdfast.features.init.steps import check_generated_file, cluster_name
-
-# A terminal gets these questions even if there is no doubt.
-_USUAL_QUESTIONS = ("database", "cache", "uploads", "pooling")
+from holdfast.features.init.steps import check_generated_file, cluster_name, is_sound
 
 
 class ProjectKind(StrEnum):
@@ -82,7 +77,7 @@ _PLANNERS = {
     ProjectKind.PHP: _Planner(plan_php, find_document_root),
     ProjectKind.RUBY: _Planner(plan_ruby, _has_file("Gemfile"), _has_file(r"config\.ru|(app|server|web)\.rb")),
     ProjectKind.GO: _Planner(plan_go, _has_file(r"go\.mod"), _has_file(r".*\.go")),
-    ProjectKind.JAVA: _Planner(plan_java, _has_file(r"pom\.xml|build\.gradle(\.kts)?")),
+    ProjectKind.JAVA: _Planner(plan_java, _has_file(JAVA_MANIFEST)),
     ProjectKind.PYTHON: _Planner(plan_python, _has_file(PYTHON_MANIFEST), is_python),
     ProjectKind.STATIC: _Planner(plan_static, bool, is_static),
     ProjectKind.NODE: _Planner(plan_node, _has_file(r"package\.json")),
@@ -116,9 +111,7 @@ def recognise_project(file: Path, wanted_kind: ProjectKind | None) -> tuple[Proj
     if wanted_kind:
         if not (compose_files or (wanted_kind in _PLANNERS and _PLANNERS[wanted_kind].can_be(project))):
             faults = "".join(f"{sentence} " for sentence in _list_unused_dockerfiles(project))
-            raise KnownError(
-                f"{project.folder} has no project of the kind {wanted_kind}. {faults}See docs/how-to/from-folder.md"
-            )
+            raise KnownError(f"{project.folder} has no {wanted_kind} project. {faults}See docs/how-to/from-folder.md")
         return project, wanted_kind
     kinds = (kind for kind, planner in _PLANNERS.items() if planner.can_be(project) and planner.is_likely(project))
     kind = next(kinds, None)
@@ -141,39 +134,19 @@ def plan_project(project: Project, kind: ProjectKind, addresses: tuple[str, ...]
     """Return the plan for a project that visitors reach under ``addresses``. Raises KnownError."""
     plan = Plan(addresses, answers)
     _PLANNERS[kind].plan(project, plan)
-    if options := [f"--{option}" for option in answers if option not in plan.questions]:
-        raise UsageError(f"{join_names(options)} cannot be used for this project, which is of the kind {kind}")
-    report_local_data(plan, project)
+    for path in re.findall(r"(?m)^\tpath = (?!.*(?:test|doc))(.*)", project.read(".gitmodules"))[:20]:
+        plan.obstacles += [] if project.count_files(path) else [f"{path!r} is empty: check the submodule out."]
+    if databases := project.list_databases():
+        plan.to_do.append(
+            f"SQLite files are not deployed: {', '.join(databases)}. If the code only reads such a file, remove it "
+            "from `exclude`. To move its data to the cluster, see docs/how-to/from-folder.md#bring-your-data."
+        )
     if plan.secrets:
         plan.assumed.append(f"These keys get random values, unless you set them: {', '.join(plan.secrets)}.")
-    if guesses := [f"--{each.option} {each.guess}" for each in _list_questions(plan) if not each.doubt]:
+    if guesses := [f"--{each.option} {each.guess}" for each in plan.worthwhile_questions if not each.doubt]:
         plan.assumed.append(f"These answers are right: {' '.join(guesses)}")
-    if any(question.option == "pooling" for question in plan.open_questions):
+    if any(question.option == "pooling" for question in plan.worthwhile_questions):
         plan.assumed.append("The code shows no session state. With --pooling yes, requests wait out a switchover.")
-    return plan
-
-
-def _list_questions(plan: Plan) -> list[Question]:
-    """Return the open questions that are worth asking."""
-    questions = (question for question in plan.open_questions if len(question.choices) != 1)
-    return [question for question in questions if question.doubt or question.option in _USUAL_QUESTIONS]
-
-
-def _ask_until_settled(project: Project, kind: ProjectKind, plan: Plan) -> Plan:
-    """Ask the plan's questions on the terminal. Each answer leads to a new plan, which may have other questions."""
-    while questions := _list_questions(plan):
-        question = questions[0]
-        choices = f" ({', '.join(question.choices)})" if question.choices else ""
-        with on_interrupt("nothing is written"):
-            answer = read_answer(f"{question.doubt} {question.text}{choices} [{question.guess}]".lstrip())
-        try:
-            plan = plan_project(
-                project, kind, plan.addresses, {**plan.answers, question.option: answer or question.guess}
-            )
-        except UsageError as error:
-            if not answer:
-                raise
-            print_error(str(error))
     return plan
 
 
@@ -196,11 +169,9 @@ def write_project_files(
     Returns True if no doubt is left, and nothing is known to prevent an apply. The project's own files are never
     overwritten. Raises KnownError.
     """
-    plan = plan_project(project, kind, destination.addresses, answers)
-    if sys.stdin.isatty():
-        plan = _ask_until_settled(project, kind, plan)
+    plan = settle_plan(partial(plan_project, project, kind, destination.addresses), answers)
     if plan.app.get("command") == "":
-        show(_format_report(plan))
+        show_report(plan)
         say("No cluster file is written.")
         return False
     servers = destination.servers or lab_servers(MIN_SERVERS)
@@ -213,14 +184,11 @@ def write_project_files(
     new_names = _choose_new_files(project, plan.new_files)
     texts = {name: plan.new_files[name] for name in new_names}
     write_files(file.parent, texts | {file.name: add_stamp(text)}, replaceable=(file.name, *new_names))
-    show(_format_report(plan))
+    show_report(plan)
     say(f"wrote {join_names([str(file), *new_names])}. The cluster's keys will be in .holdfast/, which git ignores.")
-    try:
-        open_design(file)
-    except SpecError as error:
-        say(f"The file needs these corrections:\n{error}")
+    if not is_sound(file):
         return False
-    if plan.obstacles or any(question.doubt for question in plan.open_questions):
+    if plan.obstacles or plan.doubts:
         say("Settle the points above before you apply it.")
         return False
     commands = "holdfast apply" if destination.servers else "sudo holdfast lab up; sudo holdfast apply"
@@ -257,11 +225,3 @@ def _choose_new_files(project: Project, texts: Mapping[str, str]) -> list[str]:
         else:
             new_names.append(name)
     return new_names
-
-
-def _format_report(plan: Plan) -> Page:
-    lines = []
-    for heading, sentences in plan.list_sections():
-        lines.append(make_line((heading, "bold")))
-        lines += [make_line(f"- {sentence}", indent=2, hang=2) for sentence in sentences]
-    return Page((*lines, BLANK))

@@ -1,7 +1,7 @@
 """Guess which *stores* a project needs, a database and a cache, and add those that the user confirms."""
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 
 from holdfast.common.errors import UsageError
 from holdfast.common.text import join_names
@@ -18,18 +18,18 @@ _DATABASE_WORDS = {
     MARIADB: r"mysql(2|i|client|-connector-\w+)?|(py|aio)mysql|mariadb(-java-client)?|myxql|trilogy",
     SQLITE: r"(better-|go-|aio|ru|ecto_)?sqlite3?(-jdbc)?|@libsql/client",
 }
-_UNSUPPORTED_DRIVER = re.compile(r"mongo(ose|db|id|engine|-driver)|(flask-)?pymongo|djongo|mssql(-django)?|oracledb")
-_DATABASE_LIBRARY = re.compile(
-    r"(flask-)?sqlalchemy|sqlmodel|peewee|django|rails|sequelize|typeorm|knex|gorm|h2|laravel|doctrine"
-)
-_CACHE_CLIENT = re.compile(
-    r"(io|go-|django-|connect-|.*-data-)?redis|redi[xg]o?|jedis|bull(mq)?|(django-)?rq|sidekiq"
-)
+# Code that connects with a driver that comes with PHP, Python or Node.
+_BUILT_IN_DRIVERS = {
+    MARIADB: r"""['"]mysql:(?!//)|\bmysqli""",
+    POSTGRES: r"""['"]pgsql:|\bpg_connect""",
+    SQLITE: r"""PDO\(.sqlite:|new \\?SQLite3|(import |node:|bun:)sqlite|['"]sqlite:['"] ?\.""",
+}
+_UNSUPPORTED_DRIVER = r"mongo(ose|db|id|engine|-driver)|(flask-)?pymongo|djongo|mssql(-django)?|oracledb"
+_DATABASE_LIBRARY = r".*sqlalchemy|sqlmodel|peewee|django|rails|sequelize|typeorm|knex|gorm|h2|doctrine|ext-pdo"
+_CACHE_CLIENT = r"(io|go-|django-|connect-|.*-data-)?redis|redi[xg]o?|jedis|bull(mq)?|(django-)?rq|sidekiq"
 # Where a project says which database it is used with.
-_CONFIGURATION_FILES = (
-    r"(.*/)?((docker-)?compose[\w.-]*\.ya?ml|app\.json|database\.yml|application\.(properties|ya?ml))"
-)
-_CONFIGURED_DATABASE = re.compile(r"""(?m)^[^#\n]*?(?:image: *["']?(?:\S+/)?|adapter: *|jdbc:|heroku-)(\w+)""")
+_CONFIGURATION_FILES = r"(.*/)?((docker-)?compose.*\.ya?ml|app\.json|database\.yml|application\.(properties|ya?ml))"
+_CONFIGURED_DATABASE = re.compile(r"""(?m)^[^#\n]{,99}?(?:image: ["']?(?:\S{,99}/)?|adapter: |jdbc:|heroku-)(\w+)""")
 # What needs a connection of its own: statements, and the libraries that are known to send such statements.
 _SESSION_STATEMENT = re.compile(
     r"""(?i:advisory_?lock|\bcreate\s+temp(orary)?\s+table|\bwith\s+hold\b|search_path|set_config\(|\.listen\(['"][a-z]"""
@@ -40,11 +40,8 @@ _SESSION_LIBRARY = re.compile(
     r"pg-?(listen|boss|pubsub|locks?|queuer)|graphile-worker|procrastinate|django-(pg(locks?|pubsub)|tenants)|rails"
     r"|que|river|oban|.*postgres-adapter|channels-postgres|flyway.*|liquibase.*"
 )
-_SELECTOR = re.compile(
-    r"(\w+_)?(DB|DATABASE|SQL)_(ADAPTER|BACKEND|CLIENT|CONNECTION|DIALECT|DRIVER|ENGINE|TYPE|VENDOR)"
-)
-# The words with which these libraries select PostgreSQL and MySQL.
-_SELECTOR_VALUES = {"knex": ("pg", "mysql2"), "sequelize": ("postgres", "mysql"), "typeorm": ("postgres", "mysql")}
+_SELECTOR = r"DB(_CONNECTION)?|(\w+_)?(DB|DATABASE|SQL)_(ADAPTER|BACKEND|CLIENT|DIALECT|DRIVER|ENGINE|TYPE|VENDOR)"
+_COMPARISON = re.compile(r"""\b([A-Z_]{2,80})['")\]]{,2} ={2,3} ['"](\w{1,20})""")
 _URL_FROM_PARTS = "@@DB_USER@@:@@DB_PASSWORD@@@@@DB_HOST@@:@@DB_PORT@@/@@DB_NAME@@"
 
 
@@ -53,17 +50,27 @@ def find_databases(words: Collection[str]) -> list[str]:
     return [name for name, pattern in _DATABASE_WORDS.items() if any(re.fullmatch(pattern, word) for word in words)]
 
 
-def ask_database(
-    guess: str, doubt: str = "", choices: tuple[str, ...] = (POSTGRES, MARIADB, SQLITE, NONE)
-) -> Question:
+def ask_database(guess: str, doubt: str = "", choices: tuple[str, ...] = (*_DATABASE_WORDS, NONE)) -> Question:
     """Return the question for the database."""
     return Question("database", "Which database does the application use?", guess, doubt, choices)
 
 
+def find_drivers(project: Project, plan: Plan) -> list[str]:
+    """Return the databases that the project can connect to. The first source that shows any counts."""
+    built_in = [name for name, pattern in _BUILT_IN_DRIVERS.items() if re.search(pattern, project.code)]
+    sources = (
+        re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', project.code),
+        (*project.dependencies, *built_in, *re.findall("psycopg", project.read(plan.app.get("image", "")))),
+        # Programs that are bundled list all their packages as for development.
+        project.packages,
+        re.findall(r"sqlite(?=://|3['\"])", project.code),
+    )
+    return next(filter(None, map(find_databases, sources)), [])
+
+
 def guess_database(project: Project, plan: Plan, variables: Collection[str]) -> Question:
     """Compare a project's drivers with its sample configuration. Unless they leave one database, there is a doubt."""
-    drivers = find_databases(project.dependencies | set(re.findall(r"(?:import |node:|bun:)(sqlite)", project.code)))
-    drivers = find_databases(re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', project.code)) or drivers
+    drivers = find_drivers(project, plan)
     words = _CONFIGURED_DATABASE.findall(project.read_all(_CONFIGURATION_FILES))
     words += [re.split(r"\W", value)[0] for value in (read_examples(project) | plan.image_variables).values()]
     # Samples often have SQLite for a first try.
@@ -71,13 +78,11 @@ def guess_database(project: Project, plan: Plan, variables: Collection[str]) -> 
     candidates = [name for name in drivers if name in configured] or list(dict.fromkeys(drivers + configured))
     if len(candidates) > 1:
         return ask_database(candidates[0], f"The project has signs of {join_names(candidates)}.")
-    if candidates == [SQLITE]:
-        return ask_database(SQLITE, "The project uses SQLite, which servers cannot share: it would run on only one.")
     if candidates:
         return ask_database(candidates[0])
     has_variable = any(re.fullmatch(pattern, name) for pattern in DATABASE_VARIABLES for name in variables)
-    has_library = any(map(_DATABASE_LIBRARY.fullmatch, project.dependencies))
-    if (has_variable or has_library) and not any(map(_UNSUPPORTED_DRIVER.fullmatch, project.dependencies)):
+    has_library = "new PDO" in project.code or project.needs(_DATABASE_LIBRARY)
+    if (has_variable or has_library) and not project.needs(_UNSUPPORTED_DRIVER):
         return ask_database(POSTGRES, "The project seems to use a database, but has no driver that init knows.")
     is_unknown = plan.has_own_image and (not project.dependencies or project.find(UNKNOWN_CODE))
     return ask_database(NONE, "Nothing shows whether the image needs a database." if is_unknown else "")
@@ -89,11 +94,11 @@ def plan_database(project: Project, plan: Plan, question: Question) -> str:
     if database in (POSTGRES, MARIADB):
         plan.layers["database"] = {"kind": "database"} | ({"engine": MYSQL.engine} if database == MARIADB else {})
         plan.found.append(f"The database is {database}. It starts empty.")
-    driver = min(filter(_UNSUPPORTED_DRIVER.fullmatch, project.dependencies), default="")
+    driver = project.needs(_UNSUPPORTED_DRIVER)
     if driver and database == NONE and "database" not in plan.answers:
         plan.obstacles.append(
-            f"Holdfast does not run the database that {driver} connects to. Use a managed service, give its address "
-            "to the application with holdfast secret set, and confirm that with --database none."
+            f"Holdfast does not run the database that {driver} connects to. Use a managed service, name the variable "
+            "for its address with --env NAME, and confirm that with --database none."
         )
     if database == POSTGRES and "pgvector" in project.dependencies:
         plan.layers["database"]["extensions"] = ["vector"]
@@ -102,7 +107,7 @@ def plan_database(project: Project, plan: Plan, question: Question) -> str:
 
 def plan_cache(project: Project, plan: Plan, is_needed: bool = False) -> None:
     """Add a cache if the user wants one. It has no TLS, because most clients cannot be given the cluster's CA."""
-    has_client = any(map(_CACHE_CLIENT.fullmatch, project.dependencies))
+    has_client = project.needs(_CACHE_CLIENT)
     has_url = any(value.startswith("redis") for value in read_examples(project).values())
     guess = "redis" if is_needed or has_client or has_url else NONE
     choices = ("redis",) if is_needed else ("redis", NONE)
@@ -114,12 +119,12 @@ def plan_cache(project: Project, plan: Plan, is_needed: bool = False) -> None:
         plan.obstacles.append("Holdfast's broker for Celery is its cache. Add the package redis to the project.")
 
 
-def plan_urls(project: Project, plan: Plan, variables: Collection[str], examples: Mapping[str, str]) -> None:
+def plan_urls(project: Project, plan: Plan, variables: Collection[str]) -> None:
     """Give the database's URLs the form that the project's libraries expect."""
     if "database" not in plan.layers:
         return
-    dependencies, is_mariadb = project.dependencies, plan.has_mariadb
-    has_sqlalchemy = any(name.endswith(("sqlalchemy", "sqlmodel")) for name in dependencies)
+    dependencies, is_mariadb, examples = project.dependencies, plan.has_mariadb, read_examples(project)
+    has_sqlalchemy = project.needs(".*sqlalchemy|sqlmodel")
     if has_sqlalchemy and is_mariadb and "pymysql" in dependencies:
         plan.app["database_scheme"] = "mysql+pymysql"
     elif has_sqlalchemy and "psycopg" in dependencies and not is_mariadb:
@@ -138,41 +143,26 @@ def plan_urls(project: Project, plan: Plan, variables: Collection[str], examples
             elif "+asyncpg" in examples.get(name, "") and not is_mariadb:
                 # This driver refuses the parameter sslmode.
                 plan.environment[name] = f"postgresql+asyncpg://{_URL_FROM_PARTS}"
+            elif is_mariadb and "go-sql-driver" in dependencies:
+                plan.environment[name] = "@@DB_USER@@:@@DB_PASSWORD@@@tcp(@@DB_HOST@@:@@DB_PORT@@)/@@DB_NAME@@"
 
 
-def select_database(project: Project, plan: Plan, variables: Collection[str]) -> None:
-    """Set the variables with which a project that supports several databases selects one."""
+def select_database(project: Project, plan: Plan, variables: Collection[str]) -> list[str]:
+    """Set the variables with which a project selects one of several databases. Return those whose word is unknown."""
     if "database" not in plan.layers:
-        return
-    samples, chosen = read_examples(project) | plan.image_variables, MARIADB if plan.has_mariadb else POSTGRES
-    words = (
-        values[plan.has_mariadb] for library, values in _SELECTOR_VALUES.items() if library in project.dependencies
-    )
-    known_word = next(words, "")
+        return []
+    samples, chosen = read_examples(project) | plan.image_variables, plan.database
     has_choice = find_databases(project.dependencies) != [chosen] or "django" in project.dependencies
-    # If such a program misses its variable, it silently uses SQLite. So even a mention of one counts.
-    mentioned = set(re.findall(r"\b(?!TEST|SHADOW)[A-Z]{2,20}_DATABASE_URL\b", project.code))
-    if len(mentioned) == 1 and SQLITE in find_databases(project.dependencies):
-        plan.environment[min(mentioned)] = "@@DATABASE_URL@@"
-    _select_spring_profile(project, plan, chosen)
-    for name in sorted(filter(_SELECTOR.fullmatch, variables)):
-        is_sample_right = find_databases(samples.get(name, "").split(".")) == [chosen]
-        if value := samples[name] if is_sample_right else known_word:
-            plan.environment[name] = value
-        elif has_choice or name in samples:
-            plan.obstacles.append(f"Set {name} under `environment` to the project's word for {chosen}.")
-
-
-def _select_spring_profile(project: Project, plan: Plan, database: str) -> None:
-    """Activate the profile that is named after the database, instead of that of another one."""
-    files = project.find(r"(.*/)?resources/application-\w+\.(properties|ya?ml)")
-    profiles = (re.split("[-.]", name)[-2] for name in files)
-    if profile := next((name for name in profiles if find_databases([name]) == [database]), ""):
-        settings = project.read_all(r"(.*/)?main/resources/application\.(properties|ya?ml)")
-        match = re.search(r"(?m)^(?:spring\.profiles\.| +)active *[=:] *([\w, -]+)", settings)
-        active = re.findall(r"[\w-]+", match[1] if match else "")
-        kept = [name for name in active if not (find_databases([name]) or name in ("h2", "hsqldb", "dev", "local"))]
-        plan.environment["SPRING_PROFILES_ACTIVE"] = ",".join((*kept, profile))
+    # If such a program misses its variable, it silently uses SQLite.
+    own_urls = [name for name in variables if re.fullmatch("(?!TEST|SHADOW)[A-Z]+_DATABASE_URL", name)]
+    if len(own_urls) == 1 and SQLITE in find_databases(project.dependencies):
+        plan.environment.setdefault(own_urls[0], "@@DATABASE_URL@@")
+    names = {name for name in variables if re.fullmatch(_SELECTOR, name)}
+    # The code's own comparisons show its word, and a sample may.
+    for name, word in (*_COMPARISON.findall(project.code), *samples.items()):
+        if name in names and find_databases(word.split(".")) == [chosen]:
+            plan.environment.setdefault(name, word)
+    return sorted(name for name in names - plan.environment.keys() if has_choice or name in samples)
 
 
 def plan_pooling(project: Project, plan: Plan) -> None:
@@ -188,8 +178,8 @@ def plan_pooling(project: Project, plan: Plan) -> None:
     if not project.code.strip() or project.find(UNKNOWN_CODE):
         signs.append("code that init cannot read")
     # An older PDO sends DEALLOCATE, which fails behind a pooler and silently rolls the transaction back.
-    if plan.app.get("image") and project.find(r".*\.php"):
-        signs.append("the PHP of a container image")
+    if project.find(r".*\.php"):
+        signs.append("PHP")
     if signs and plan.answers.get("pooling") == "yes":
         raise UsageError(f"--pooling yes is unsafe: the project uses {signs[0]}, which may need a session")
     if not signs or "pooling" in plan.answers:

@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 
 from holdfast.core.contract.templates import render
 from holdfast.features.init.planning.first_file import add_stamp
-from holdfast.features.init.project.folder import IMAGE_FILE, Plan, Project, Question
-from holdfast.features.init.project.processes import STORE_PORTS, read_procfile
+from holdfast.features.init.project.folder import IMAGE_FILE, Plan, Project
+from holdfast.features.init.project.processes import DEFAULT_PORT, guess_port, read_procfile
 from holdfast.features.init.project.program import plan_program
+
+_LOOPBACK = re.compile(r"""(\.listen|ListenAndServe)\([^)]{,80}['"](localhost|127\.0\.0\.1)[:'"]""")
 
 
 @dataclass(slots=True)
@@ -62,32 +64,30 @@ def plan_language(project: Project, plan: Plan, toolchain: Toolchain, command: s
         command, doubt = procfile["web"], ""
     elif not command:
         doubt = "Nothing says how the web server starts. It must listen on 0.0.0.0 and $PORT."
-    command = plan.choose(Question("command", "Which command starts the web server?", command, doubt))
+    command = plan.choose_command(command, doubt)
     script_names = re.findall(r"[\w:./-]+", command)
     scripts = (project.scripts.get(prefix + name, "") for name in script_names for prefix in ("", "pre"))
     start = "\n".join((command, *scripts, project.read_scripts(script_names)))
     plan_program(project, plan, procfile, start)
     plan.app["command"] = command
-    named = re.findall(r"(?:0\.0\.0\.0:|-p |--port[= ]|\bPORT=)(\d{4,5})\b", start)
-    if (port := next((port for port in named if port not in STORE_PORTS), 0)) or "port" in plan.answers:
-        plan.choose_port(int(port))
-    finish_plan(plan, toolchain, list_placeholders(plan))
+    port, port_doubt = guess_port(project, start, is_given="web" in procfile)
+    if port != DEFAULT_PORT or port_doubt or "port" in plan.answers:
+        # The right command may settle the port.
+        plan.choose_port(port, "" if plan.questions["command"] in plan.doubts else port_doubt)
+    for file in project.search(_LOOPBACK)[:1]:
+        plan.obstacles.append(f"{file} listens on localhost, which the edge cannot reach. Use the variable HOST.")
+    finish_plan(project, plan, toolchain)
 
 
-def finish_plan(plan: Plan, toolchain: Toolchain, placeholders: dict[str, str]) -> None:
+def finish_plan(project: Project, plan: Plan, toolchain: Toolchain) -> None:
     """Add the build to a plan whose variables are complete: programs often read them while they are built."""
-    if placeholders and toolchain.build:
-        plan.assumed.append("The build needs no database and no real secret.")
+    placeholders = _list_placeholders(project, plan)
     if toolchain.base:
         literals = {name: text for name, text in plan.environment.items() if not re.search("[$]|@@", text)}
-        arguments = {
-            name: json.dumps(text, ensure_ascii=False)
-            for name, text in (literals | placeholders).items()
-            if toolchain.build
-        }
-        plan.new_files[IMAGE_FILE] = add_stamp(
-            render(__package__, "Dockerfile.j2", it=toolchain, arguments=arguments)
-        )
+        values = literals | placeholders if toolchain.build else {}
+        arguments = {name: json.dumps(text, ensure_ascii=False) for name, text in values.items()}
+        recipe = render(__package__, "Dockerfile.j2", it=toolchain, arguments=arguments)
+        plan.new_files[IMAGE_FILE] = add_stamp(recipe)
         return
     assignments = " ".join(f"{name}={text}" for name, text in placeholders.items())
     prefix = f"export {assignments} && " if assignments else ""
@@ -95,11 +95,13 @@ def finish_plan(plan: Plan, toolchain: Toolchain, placeholders: dict[str, str]) 
     plan.app |= {"packages": toolchain.packages, "build_packages": toolchain.build_packages}
 
 
-def list_placeholders(plan: Plan) -> dict[str, str]:
+def _list_placeholders(project: Project, plan: Plan) -> dict[str, str]:
     """Return dummy values for the variables that a build does not get."""
-    references = {name: text for name, text in plan.environment.items() if "@@" in text}
-    if "database" in plan.layers:
-        references["DATABASE_URL"] = "@@DATABASE_URL@@"
+    # Holdfast sets these by itself.
+    names = [f"{layer.upper()}_URL" for layer in ("database", "cache") if layer in plan.layers]
+    names += re.findall(r"\bDB_(?:HOST|PORT|NAME|USER|PASSWORD)\b", project.code) if "database" in plan.layers else []
+    references = {name: f"@@{name}@@" for name in names}
+    references |= {name: text for name, text in plan.environment.items() if "@@" in text}
     scheme = "mysql" if plan.has_mariadb else "postgresql"
     values = {"DATABASE_URL": f"{scheme}://build.invalid/none", "CACHE_URL": "redis://build.invalid", "PORT": "1"}
     placeholders = dict.fromkeys(plan.secrets, "-")

@@ -1,22 +1,52 @@
-"""Find the environment variables that a project reads, and give them the cluster's values."""
+"""Find the environment variables that a project needs, and give those with known names the cluster's values."""
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from enum import Enum, auto
 from itertools import product
 
 from holdfast.config.env_file import read_assignments
-from holdfast.config.validation.plain_secrets import has_secret, is_secret
+from holdfast.config.validation.plain_secrets import is_secret
 from holdfast.engines.app.weaknesses import is_for_development
-from holdfast.features.init.compose.variables import THIRD_PARTY_SECRET
-from holdfast.features.init.project.folder import SAMPLE_ENV_FILE, Plan, Project
+from holdfast.features.init.development import LOCAL_ADDRESS
+from holdfast.features.init.project.folder import MANUALS, SAMPLE_ENV_FILE, Plan, Project
 
-_VARIABLE_READ = re.compile(
-    r"""(?:\benv\.|\$\{?(?=[A-Z_]{4,}\b(?![.(]))|(?i:env|config)\w{,12}(?:[.:]+\w+)?[(\[:]\s*['"]"""
-    r"""|\b(?=(?:DATABASE|REDIS)_URL\b))([A-Z][A-Z0-9_]+)\b"""
+_NAME = r"\b[A-Z][A-Z0-9_]{1,80}\b"
+_READ = re.compile(
+    r"""(?:\benv\.(?<!meta\.env\.)|meta\.env\.(?=VITE_|PUBLIC_)|%env\((?:\w{1,12}:){,3}"""
+    r"""|(?:[eE]nv|ENV|(?<!app\.)[cC]onfig(?!\[))\w{,12}(?:[.:]{1,2}\w{1,20}!?)?[(\[:]\s{,40}['"]"""
+    r"""|(?:\benv|\bEnv\w{1,60}|&str) {,40}= ?"|\b(?=\w{,40}(?:DATABASE|REDIS)_URL\b|\w{2,80}: (?:z|Joi)\.))"""
+    f"({_NAME})"
 )
+_DEVELOPERS_SETTINGS = re.compile(r"(?i)(config|setting|environment|application)s?[/._-](dev|test|local)\w*\.")
+_UNPACKED = re.compile(r"\{([^{}]{1,2000})\} = process\.env\b")
+_DOCUMENTED = re.compile(rf"""(?m)(?:(?:-e|--env|export|:set) ['"]?|^ {{2,12}}(?:- )?)({_NAME})[=:]""")
+# These patterns are applied to short excerpts: a file's name, and a variable's line with § for its name.
+_DEFAULT = re.compile(
+    r"""\(['"]§['"],\s*(?!(?!default)\w+=|\s|\))|§['"\])]*\s*(\|\||\?[?:]|or\b)|fetch\(.§.\) (\{|do)|§=\S"""
+    r"|§.\] = |§.*(\n\s*\..*)*(?i:default|optional|unwrap_or|\.ok\()"
+    r"|\{§(-|:(?!\?))|:.*(?i:default|bool).*§|§.*\n.*(Option<|: bool)"
+)
+_COMPLAINT = re.compile(
+    r"(?i:§\W{,3}(\w+ ){,3}(is required|must be (set|defined|provided))|(missing|(must|please) set) [\w :`'\"]{,40}§)"
+    r'|§(,|" )required(?!:"false)|§., (mandatory|required)=True|\{§:\?'
+    r"|(!|not |unless )(process\.|os\.)?(?i:(get)?env).{1,10}§.*(\n.*)?(throw|raise)"
+    r"""|§.*(\n.*)?(== ""|is None).*\n.*(Fatal|panic|raise|Errorf|errors\.New)"""
+)
+_TEST = re.compile(
+    r"""\b(if|elif|unless|isset)\b.*§|= (?!os\.environ\[).*§.*\n\s*if\b"""
+    r"""|§['"\])]*(\s*(\?|&&|[=!]=|\.presen)| (and|in|if)\b)"""
+)
+_STRICT_READ = re.compile(
+    r"""(environ\[|ENV\.fetch\(|(?i:(must|require)\w*env\w*|env!)\()['"]§|§"\)\.(expect|unwrap)\(|§: (z|Joi)\."""
+    r"""|\.py:.*(?<![\w.])(env|config)(\.\w+)?\(['"]§|env\.§!|(\.properties|application[\w-]*\.ya?ml):.*\{§\}"""
+)
+# Without such a variable, a program may lack a login, an address or its tables.
+_IMPORTANT_NAME = re.compile(r"(_UR[IL]|_DSN|_HOST(NAME)?|_DOMAIN|_ENDPOINT|CLIENT_ID)$|MIGRAT")
+_MAX_EXCERPTS = 30
 # Patterns for the variables that programs commonly read, with the cluster's variable of the same meaning.
 _CACHE_VARIABLES = {
-    r"REDIS(_?CLOUD|TOGO)?_(URL|URI)|(CELERY_)?BROKER(_URL)?|CELERY_RESULT_BACKEND|CACHE_URL": "CACHE_URL",
+    r"(RQ_)?REDIS(_?CLOUD|TOGO)?_(URL|URI)|(CELERY_)?BROKER(_URL)?|CELERY_RESULT_BACKEND|CACHE_URL": "CACHE_URL",
     r"REDIS_HOST": "CACHE_HOST",
     r"REDIS_PORT": "CACHE_PORT",
     r"REDIS_PASS(WORD)?": "CACHE_PASSWORD",
@@ -24,55 +54,101 @@ _CACHE_VARIABLES = {
 _DATABASE_PREFIX = r"(POSTGRES(QL)?_|PG_?|MYSQL_?|DB_|DATABASE_|SQL_|SPRING_DATASOURCE_)(SERVICE_)?"
 DATABASE_VARIABLES = {
     rf"{_DATABASE_PREFIX}(URL|URI|DSN|CONNECTION_STRING)|SQLALCHEMY_DATABASE_URI": "DATABASE_URL",
-    "DIRECT_(DATABASE_)?URL": "DATABASE_URL",
+    "DIRECT_(DATABASE_)?URL|DATABASE_CONNECTION": "DATABASE_URL",
     rf"{_DATABASE_PREFIX}(HOST(NAME)?|SERVER)": "DB_HOST",
     rf"{_DATABASE_PREFIX}PORT": "DB_PORT",
     rf"{_DATABASE_PREFIX}USER(NAME)?": "DB_USER",
     rf"{_DATABASE_PREFIX}PASS(WORD)?": "DB_PASSWORD",
     rf"{_DATABASE_PREFIX}(NAME|DB|DATABASE)": "DB_NAME",
 }
-# Keys that only the application itself uses, so that any random value will do. The second pattern is for variables
-# that the project asks its users to set.
-_OWN_SECRET = re.compile(r"((APP|AUTH|COOKIE|DJANGO|JWT|NEXTAUTH|SESSION|(\w+_)?TOKEN)_)?SECRET(_KEY(_BASE)?)?")
-_LIKELY_OWN_SECRET = re.compile(
-    r"(?!.*WEBHOOK).*(SECRET(_KEY)?|SALT|(ENCRYPTION|SIGNING|SESSION)_KEY|ADMIN_PASSWORD)|APP_KEY"
+_STORE_VARIABLES = {"database": DATABASE_VARIABLES, "cache": _CACHE_VARIABLES}
+# Keys that only the application itself uses, so that any random value will do.
+_OWN_SECRET = re.compile(
+    r"((ACCESS|APP|AUTH|BETTER|COOKIE|CSRF|DJANGO|FLASK|JWT|NEXTAUTH|REFRESH|SESSION|TOKEN)_){,3}SECRET(_KEY(_BASE)?)?"
+    r"|(APP|SESSION)_KEY"
 )
 _OWN_URL = re.compile(
     r"(NEXT_PUBLIC_)?(APP|(BETTER_|NEXT)?AUTH|BASE|PUBLIC|ROOT|SITE)_URL|SITE_ROOT|ORIGIN|\w*CSRF_TRUSTED_ORIGINS"
 )
 _OWN_DOMAIN = re.compile(r"((APP|DEFAULT|SITE)_)?DOMAIN|PHX_HOST")
-# Holdfast sets these, or they describe the developer's computer.
-_NOT_COPIED = re.compile(r"HOST(NAME)?|PORT|\w+_ENV|DJANGO_SETTINGS_MODULE|(\w+_)?(TEST|DEV|COMPOSE|DOCKER)_\w+")
-# A sample value that is a placeholder, or is for the developer's computer.
-_UNFIT_EXAMPLE = re.compile(
-    r"(?i)[$@<\n]|^[.~/]|localhost|127\.0\.0\.1|sqlite|example|your|change|replace|xxx|\.\.\.|^(dev|debug|local|test)"
+# Holdfast or a request sets these, or they describe the developer's computer.
+_NOT_ASKED = re.compile(
+    r"HOST(NAME)?|PORT|PATH(_INFO)?|HOME|PWD|QUERY_STRING|SCRIPT_NAME|(HTTP|REQUEST|REMOTE)_\w+"
+    r"|\w+_ENV|(\w+_)?(TEST|DEV|COMPOSE|DOCKER)_\w+"
 )
+
+
+class Need(Enum):
+    """Whether a program needs a variable in production."""
+
+    OPTIONAL = auto()
+    UNPROVEN = auto()
+    REQUIRED = auto()
 
 
 def find_variables(code: str) -> set[str]:
     """Return the names of the environment variables that source code appears to read."""
-    return set(_VARIABLE_READ.findall(code))
+    return {*_READ.findall(code), *re.findall(_NAME, " ".join(_UNPACKED.findall(code)))}
 
 
 def read_examples(project: Project) -> dict[str, str]:
-    """Return the variables in the project's .env.example and in Heroku's app.json, with their values."""
-    entries = project.read_json("app.json").get("env")
-    examples = {
-        name: str(entry.get("value", "") if isinstance(entry, dict) else entry)
-        for name, entry in (entries.items() if isinstance(entries, dict) else ())
-    }
-    examples = read_assignments(project.read_all(SAMPLE_ENV_FILE)) | examples
-    return {name: value for name, value in examples.items() if re.fullmatch("[A-Z][A-Z0-9_]*", name)}
+    """Return the variables in the project's .env.example. Their values are a developer's, and only serve as hints."""
+    examples = read_assignments(project.read_all(SAMPLE_ENV_FILE))
+    return {name: value for name, value in examples.items() if re.fullmatch(_NAME, name)}
 
 
-def connect_variables(plan: Plan, names: Iterable[str]) -> set[str]:
+def find_needs(project: Project, start: str = "") -> dict[str, Need]:
+    """Return the variables of a project's code, samples and manuals, and of ``start``, the scripts that start it."""
+    texts = {file: text for file, text in project.sources.items() if not _DEVELOPERS_SETTINGS.search(file)}
+    texts["start.sh"] = start
+    templates = "\n".join(text for file, text in texts.items() if file.endswith((".sh", "ml", ".properties")))
+    names = find_variables("\n".join(texts.values())) | set(re.findall(rf"\$\{{?({_NAME})", templates))
+    own_values = read_assignments(project.read_all(r"\.env(\.local|\.production)?"))
+    given_names = (*read_examples(project), *own_values, *project.read_section("app.json", "env"))
+    declared = set(filter(re.compile(_NAME).fullmatch, given_names))
+    documented = set(_DOCUMENTED.findall(project.read_all(MANUALS)))
+    excerpts = {name: list[str]() for name in names | declared | documented}
+    for file, text in texts.items():
+        for match in re.finditer(_NAME, text):
+            if match[0] in excerpts and len(excerpts[match[0]]) < _MAX_EXCERPTS:
+                before = re.sub(r"\(\s+", "(", text[max(0, match.start() - 100) : match.start()]).rpartition("\n")[2]
+                excerpts[match[0]].append(f"{file[-40:]}:{before}§{text[match.end() : match.end() + 160]}")
+    # Manuals and Compose files also have the variables of other programs. The project's own often bear its name.
+    prefix = re.sub(r"\W", "", project.folder.name).upper()
+    declared |= {name for name in documented if excerpts[name] or name.startswith(f"{prefix}_")}
+    declared -= {name for name in declared if re.match("POSTGRES_|MYSQL_|MARIADB_", name) and not excerpts[name]}
+    needs = {name: _judge(name, excerpts[name], name in declared) for name in names | declared}
+    # What the user has set in .env stays on this computer.
+    return needs | {name: Need.UNPROVEN for name in own_values.keys() & names if needs[name] is Need.OPTIONAL}
+
+
+def _judge(name: str, excerpts: Sequence[str], is_declared: bool) -> Need:
+    """Return the need for a variable. It ``is_declared`` if a sample or a manual sets it."""
+    # A constant that is named after the variable says nothing about it.
+    reads = [excerpt for excerpt in excerpts if re.search(r"""['"${]§|env\.§|§(=|: \w+[.(])""", excerpt)]
+    is_private = is_secret(name, "any value")
+    if defaults := [excerpt.partition("§")[2].partition("\n")[0] for excerpt in reads if _DEFAULT.search(excerpt)]:
+        unfit = r"""(,|\|\||\?\?|\bor|:-?|default=) ?['"]\w""" if is_private else LOCAL_ADDRESS
+        if is_for_development(name, "true") and re.search(r"(?i)(?<!== )['\" =]true", defaults[0]):
+            return Need.REQUIRED
+        is_unfit = "MIGRAT" in name or any(re.search(unfit, text) for text in defaults)
+        return Need.UNPROVEN if is_unfit or any(map(_COMPLAINT.search, excerpts)) else Need.OPTIONAL
+    if any(map(_COMPLAINT.search, excerpts)):
+        return Need.REQUIRED
+    if "MIGRAT" not in name and any(map(_TEST.search, reads)):
+        return Need.OPTIONAL
+    if any(map(_STRICT_READ.search, reads)):
+        return Need.REQUIRED
+    return Need.UNPROVEN if (is_declared and reads) or is_private or _IMPORTANT_NAME.search(name) else Need.OPTIONAL
+
+
+def connect_variables(plan: Plan, names: Iterable[str], examples: Mapping[str, str] | None = None) -> set[str]:
     """Give a value to each variable whose name refers to the database, the cache, a key or the site's address.
 
     Returns the names of the variables that mean nothing to the cluster.
     """
     names, other_names = sorted(set(names) - {*plan.environment, *plan.secrets}), set()
-    stores = _match_store_variables(plan, "database", DATABASE_VARIABLES, names)
-    stores |= _match_store_variables(plan, "cache", _CACHE_VARIABLES, names)
+    stores = _match_store_variables(plan, "database", names) | _match_store_variables(plan, "cache", names)
     for name in names:
         if name in stores:
             # Holdfast replaces @@NAME@@ with the value of the cluster's variable NAME.
@@ -81,28 +157,34 @@ def connect_variables(plan: Plan, names: Iterable[str]) -> set[str]:
             plan.environment[name] = "true"
         elif _OWN_SECRET.fullmatch(name):
             plan.secrets.append(name)
-        elif _OWN_URL.fullmatch(name):
+        elif _OWN_URL.fullmatch(name) and not (examples or {}).get(name, "").startswith("/"):
             plan.environment[name] = plan.url
         elif _OWN_DOMAIN.fullmatch(name):
             plan.environment[name] = plan.addresses[0]
         elif re.fullmatch("(APP_|DJANGO_)?ALLOWED_HOSTS", name):
             plan.environment[name] = ",".join(plan.addresses)
-        elif not _NOT_COPIED.fullmatch(name):
+        elif is_for_development(name, "development") and name not in plan.image_variables:
+            plan.environment |= {name: "production"} if re.match("NODE|RACK|RAILS", name) else {}
+        elif not _NOT_ASKED.fullmatch(name):
             other_names.add(name)
     return other_names
 
 
-def _match_store_variables(
-    plan: Plan, layer: str, meanings: Mapping[str, str], names: Collection[str]
-) -> dict[str, str]:
+def is_store_variable(plan: Plan, name: str) -> bool:
+    """Return whether a variable is about the cache, or about a database that the plan has."""
+    is_for_database = re.search(r"(^|_)(DB|DATABASE|PG|POSTGRES|MYSQL|SQLITE)_(?!.*MIGRAT)", name)
+    return "REDIS_" in name or bool(is_for_database and "database" in plan.layers)
+
+
+def _match_store_variables(plan: Plan, layer: str, names: Collection[str]) -> dict[str, str]:
     """Return the cluster's variable for each name that describes a layer; "" if the name is for another engine.
 
     If no plain name has the address, names with a prefix count, such as SHOP_DB_HOST, unless the prefixes differ.
     """
     matches = [
         (match["own"] or "", name, meaning)
-        for name, (pattern, meaning) in product(names, meanings.items())
-        if (match := re.fullmatch(rf"(?P<own>\w+?_)??(?:{pattern})", name)) and not _NOT_COPIED.fullmatch(name)
+        for name, (pattern, meaning) in product(names, _STORE_VARIABLES[layer].items())
+        if (match := re.fullmatch(rf"(?P<own>\w+?_)??(?:{pattern})", name)) and not _NOT_ASKED.fullmatch(name)
     ]
     prefixes = {prefix for prefix, _, meaning in matches if meaning.endswith(("_URL", "_HOST"))}
     own_prefix = min(prefixes) if len(prefixes) == 1 else ""
@@ -114,81 +196,15 @@ def _match_store_variables(
     }
 
 
-def report_unconnected(plan: Plan, names: Collection[str]) -> None:
-    """Add an obstacle for each store whose address or password the program would not get."""
-    for layer, meanings in (("database", DATABASE_VARIABLES), ("cache", _CACHE_VARIABLES)):
-        parts = {
-            meaning.rpartition("_")[2] for meaning in _match_store_variables(plan, layer, meanings, names).values()
-        }
-        if layer in plan.layers and "URL" not in parts and not parts >= {"HOST", "PASSWORD"}:
-            plan.obstacles.append(
-                f"The code reads no {layer} settings from variables that init knows. Set its own under "
-                f'`environment`, as in NAME: "@@{layer.upper()}_URL@@", or use --{layer} none.'
-            )
-
-
-def fill_variables(plan: Plan, project: Project, names: Collection[str], is_required: bool = False) -> None:
-    """Give variables their sample values if those suit production, and list the others.
-
-    If a variable ``is_required`` for the program to start, it is set all the same: to "", or to a random value if it
-    is a secret, because anybody could forge signatures made with an empty key.
-    """
-    examples, copied_names, missing_names = read_examples(project), [], []
-    # One password or unfit value shows that a whole group, such as QUEUE_*, describes the developer's service.
-    unfit_names = (
-        name for name, text in examples.items() if is_secret(name, "any value") or _UNFIT_EXAMPLE.search(text)
-    )
-    unfit_groups = {name.rpartition("_")[0] for name in unfit_names if name in names} - {""}
-    for name in sorted(names):
-        example = examples.get(name, "")
-        if not is_required and (name.rpartition("_")[0] in unfit_groups or THIRD_PARTY_SECRET.fullmatch(name)):
-            example = ""
-        # A secret beside an ID or a key, as in FORUM_ID and FORUM_SECRET, comes from somebody else.
-        has_partner = any(re.sub("SECRET(_KEY)?$", end, name) in examples.keys() - {name} for end in ("ID", "KEY"))
-        is_private = is_secret(name, "any value") or has_secret(example)
-        if is_for_development(name, "true"):
-            plan.environment |= {name: "False"} if is_required else {}
-        elif _LIKELY_OWN_SECRET.fullmatch(name) and not (has_partner or THIRD_PARTY_SECRET.fullmatch(name)):
-            plan.secrets.append(name)
-        elif example and not is_private and not _UNFIT_EXAMPLE.search(example):
-            plan.environment[name] = example
-            copied_names.append(name)
-        else:
-            missing_names.append(name)
-            if is_required and is_private:
-                plan.secrets.append(name)
-            elif is_required:
-                plan.environment[name] = ""
-    if copied_names:
-        plan.assumed.append(f"The project's sample values are right for {', '.join(copied_names)}.")
-    if missing_names:
-        state = "are required, and are empty or random for now" if is_required else "still lack a value"
-        plan.to_do.append(f"These variables {state}. Use holdfast secret set: {', '.join(missing_names)}.")
-
-
-def report_other_secrets(plan: Plan, names: Iterable[str]) -> None:
-    """List the secrets among variables that the code reads, but that no sample file explains."""
-    if secrets := sorted(name for name in names if is_secret(name, "any value") and name.isupper()):
-        plan.to_do.append(
-            f"The code also reads these secrets. If it needs them, use holdfast secret set: {', '.join(secrets)}."
-        )
-
-
-def report_local_data(plan: Plan, project: Project) -> None:
-    """Report the variables and databases that the project has on this computer, but will not have on the cluster."""
-    assignments = read_assignments(
-        project.read_all(r"(.*/)?\.env(\.local|\.production)" + ("" if plan.needs_env else "?"))
-    )
-    local_names = {name for name, value in assignments.items() if value}
-    cluster_patterns = "|".join((*DATABASE_VARIABLES, *_CACHE_VARIABLES, _NOT_COPIED.pattern, r"\w*DEBUG"))
-    unset_names = local_names - {*plan.environment, *plan.secrets}
-    if names := sorted(name for name in unset_names if not re.fullmatch(cluster_patterns, name)):
-        plan.to_do.append(
-            ".env is not deployed. Set the variables that the site needs with holdfast secret set: "
-            f"{', '.join(names)}."
-        )
-    if databases := project.list_databases():
-        plan.to_do.append(
-            f"SQLite files are not deployed: {', '.join(databases)}. If the code only reads such a file, remove it "
-            "from `exclude`. To move its data to the cluster, see docs/how-to/from-folder.md#bring-your-data."
-        )
+def describe_missing_parts(plan: Plan, layer: str, names: Collection[str]) -> list[str]:
+    """Return a sentence on the parts of a store's login that the program would not get, if there are any."""
+    kind = "DB" if layer == "database" else "CACHE"
+    given = " ".join((*_match_store_variables(plan, layer, names).values(), *plan.environment.values()))
+    # Only in a container does the engine's usual port work.
+    parts = ["HOST", "PASSWORD", *(("USER", "NAME") if kind == "DB" else ()), *(() if plan.work_dir else ("PORT",))]
+    missing = [part for part in parts if f"{kind}_{part}" not in given]
+    if layer not in plan.layers or f"{layer.upper()}_URL" in given or not missing:
+        return []
+    references = [f"@@{layer.upper()}_URL@@"] if "HOST" in missing else [f"@@{kind}_{part}@@" for part in missing]
+    options = " ".join(f"--env NAME={reference}" for reference in references)
+    return [f"No known variable gives it the {layer}'s {', '.join(missing).lower()}: use {options}."]

@@ -1,0 +1,104 @@
+"""Set a program's variables, and ask about each one that it is not shown to do without."""
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+
+from holdfast.common.errors import UsageError
+from holdfast.config.fields import IMAGE_VARIABLE
+from holdfast.config.validation.plain_secrets import has_secret, is_secret
+from holdfast.features.init.development import LOCAL_ADDRESS
+from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question
+from holdfast.features.init.project.stores import SQLITE, plan_urls, select_database
+from holdfast.features.init.project.variables import (
+    Need,
+    connect_variables,
+    describe_missing_parts,
+    is_store_variable,
+    read_examples,
+)
+
+# These libraries make up the names of variables, or read a file that the user must write.
+_HIDDEN_SETTINGS = re.compile(
+    r"""viper\.|koanf\.|envconfig\.Process|configor\.|convict\(|(require\(|from )['"](config|nconf)['"]"""
+    r"|Figment|ConfigParser\(|Dynaconf\(|from_(envvar|prefixed_env)\(|@Validated\s{1,9}@Conf"
+    r'|@Value\("\$\{[\w.-]{,99}(secret|key|password)\}|BaseSettings\)|envy::|(LookupEnv|env::var)\(\w'
+)
+_DATABASE_PATH = re.compile(r"(\w+_)?(DB|DATABASE|SQLITE)_(FILE\w*|PATH|DIR|UR[IL])")
+_SAMPLE_WORD = "[._-](dist|example|sample|template)"
+_CONFIGURATION = r"(.*/)?(config|resources)/(application|default|production|config|settings)\.(ya?ml|json|properties)"
+
+
+def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_connected: bool = False) -> None:
+    """Fill in the variables. With ``is_connected``, the plan already leads the program to its database and cache.
+
+    Raises UsageError.
+    """
+    needs, words = dict(needs), _read_answer(plan)
+    selectors = [] if is_connected else select_database(project, plan, needs)
+    unset_names = connect_variables(plan, needs, read_examples(project))
+    plan_urls(project, plan, needs)
+    # An image's own values stay, unless they are a developer's. Its passwords are the same for all its users.
+    for name, value in plan.image_variables.items():
+        if name in unset_names and value:
+            needs[name] = Need.UNPROVEN if re.search(LOCAL_ADDRESS, value) else Need.OPTIONAL
+            needs[name] = Need.REQUIRED if is_secret(name, value) else needs[name]
+    if plan.database == SQLITE:
+        paths = filter(_DATABASE_PATH.fullmatch, unset_names - plan.image_variables.keys())
+        needs |= {name: Need.UNPROVEN for name in paths if needs[name] is Need.OPTIONAL}
+    names = sorted(unset_names.difference(selectors))
+    required = [name for name in names if needs[name] is Need.REQUIRED]
+    # A store that is connected one way needs no other.
+    unproven = [name for name in names if needs[name] is Need.UNPROVEN and not is_store_variable(plan, name)]
+    gaps = [f"It seems to require {', '.join(required)}."] if required else []
+    gaps += [f"{name} must be its word for {plan.database}." for name in selectors]
+    doubts = [f"It has no default for production for {', '.join(unproven)}."] if unproven else []
+    doubts += _list_hidden_settings(project, plan)
+    # PHP keeps its sessions in the cache by itself, so its code need not know that address.
+    gaps += [] if is_connected or "php" in plan.app else describe_missing_parts(plan, "cache", needs)
+    plan.obstacles += [] if is_connected else describe_missing_parts(plan, "database", needs)
+    text = "Which variables does it need (NAME=VALUE, or NAME for a secret)?"
+    plan.choose(Question("env", text, " ".join(required) if gaps else "none", " ".join(gaps + doubts)))
+    if gaps and "none" not in words:
+        plan.environment |= {name: f"@@{name}@@" for name in required}
+        plan.obstacles += [f"{gap} Add --env for that, or --env none." for gap in gaps if "env" in plan.answers]
+
+
+def _read_answer(plan: Plan) -> list[str]:
+    """Set the variables that the user has given, and return the words of that answer. Raises UsageError."""
+    try:
+        words = shlex.split(plan.answers.get("env", ""))
+    except ValueError:
+        raise UsageError("--env: close the quotes") from None
+    for name, has_value, value in (word.partition("=") for word in words if word != "none"):
+        if not re.fullmatch(IMAGE_VARIABLE, name):
+            raise UsageError("--env: write NAME=VALUE, NAME for a secret, or none")
+        if is_secret(name, value) or has_secret(re.sub(r"@@\w+@@", "$X", value)):
+            raise UsageError(f"--env {name}: a secret must not be in the cluster file, so give only its name")
+        # `apply` refuses a reference to a secret that is not set.
+        plan.environment[name] = value if has_value else f"@@{name}@@"
+        plan.secrets = [other for other in plan.secrets if other != name]
+        plan.to_do += [] if has_value else [f"Before the first apply: holdfast secret set {name}"]
+    if "DATABASE_URL" in plan.environment and "database" not in plan.layers:
+        plan.app["database"] = "none"
+    return words
+
+
+def _list_hidden_settings(project: Project, plan: Plan) -> Iterator[str]:
+    """Yield a sentence for each place where the project may have settings that are no known variables."""
+    files = [*project.search(_HIDDEN_SETTINGS), *(project.find(UNKNOWN_CODE) if plan.has_own_image else ())]
+    if files:
+        yield f"init cannot tell which settings are read by {', '.join(files[:3])}: see the project's manual."
+    for file in project.find(_CONFIGURATION):
+        if re.search(rf"(?m)^(?!.*(\$\{{|jdbc:|redis)).*({LOCAL_ADDRESS})", project.read_scripts([file])):
+            yield f"{file} has a developer's address."
+    recipe = project.read(plan.app.get("image", ""))
+    for sample in project.find(rf"(?!.*\benv\b).*\w({_SAMPLE_WORD}\.\w+|\.\w+{_SAMPLE_WORD})")[:20]:
+        folder, name = posixpath.split(re.sub(_SAMPLE_WORD, "", sample))
+        # The copy belongs beside the sample, or in a folder there such as data/.
+        has_copy = project.find(rf"{re.escape(folder)}/?(\w+/)?{re.escape(name)}") or name in recipe
+        if not has_copy and re.search(rf"\brequire[^;]{{,200}}['\"/]{re.escape(name)}", project.code):
+            plan.obstacles.append(f"The code requires {name}. Make it from {sample}, with variables for passwords.")
+        elif not has_copy and name in project.code:
+            yield f"The code names {name}, which you may have to make from {sample}."

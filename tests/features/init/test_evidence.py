@@ -1,0 +1,223 @@
+"""`init` ends well only if the project's files show that nothing is missing, and otherwise names what is unproven."""
+
+import json
+import shutil
+import time
+
+import pytest
+
+from holdfast.common.errors import Exit
+from holdfast.config.sources.tree import is_excluded
+from holdfast.features.init.project.folder import IMAGE_FILE, read_project
+from holdfast.features.init.project.variables import Need, find_needs
+from tests.support.cli import Desk, Keyboard
+from tests.support.init_projects import (
+    DJANGO,
+    FILE,
+    NODE,
+    NODE_WITH_DATABASE,
+    list_doubts,
+    make_plan,
+    read_layers,
+    write_files,
+)
+from tests.support.project import DATA, ROOT
+
+DOCKERFILE = "FROM a\nWORKDIR /srv\nCOPY . .\nEXPOSE 3000\nCMD serve\n"
+IMAGE = {"Dockerfile": DOCKERFILE, "Cargo.toml": "axum"}
+FLASK = {"requirements.txt": "flask", "app.py": "app = Flask(__name__)"}
+CONNECTS = NODE | {"app.js": "connect(process.env.DATABASE_URL); app.listen(process.env.PORT)"}
+TABLE = "query('CREATE TABLE IF NOT EXISTS a ()')"
+OPTIONAL, UNPROVEN, REQUIRED = Need
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch, capsys):
+    return Desk(tmp_path, monkeypatch, capsys)
+
+
+@pytest.mark.parametrize(
+    ("file", "code", "need"),
+    [
+        ("a.py", "a = os.environ['PAY_URL']\nif __name__:", REQUIRED),
+        ("a.py", "config('PAY_URL', cast=str)", REQUIRED),
+        ("local/a.py", "get_env('PAY_URL', mandatory=True)", REQUIRED),
+        ("a.js", "if (!process.env.PAY_URL) {\n  throw new Error()", REQUIRED),
+        ("a.ts", "  PAY_URL: z.string().url(),", REQUIRED),
+        ("a.go", 'Pay string `env:"PAY_URL,required"`', REQUIRED),
+        ("a.go", 'a := os.Getenv("PAY_URL")\nif a == "" {\n  log.Fatal()', REQUIRED),
+        ("a.rb", 'ENV.fetch("PAY_URL")', REQUIRED),
+        ("a.rs", 'env::var("PAY_URL").expect("")', REQUIRED),
+        ("resources/application.properties", "pay=${PAY_URL}", REQUIRED),
+        ("a.js", "pay(process.env.PAY_URL)", UNPROVEN),
+        ("a.js", "const { PAY_URL } = process.env", UNPROVEN),
+        ("a.py", "os.getenv('PAY_URL', 'http://localhost:9')", UNPROVEN),
+        ("a.py", "os.getenv('PAY_URL')\n@require_setting('PAY_URL')", UNPROVEN),
+        ("a.go", 'const EnvPay = "PAY_URL"', UNPROVEN),
+        (".env.example", "PAY_URL=https://pay.test", UNPROVEN),
+        ("a.py", "os.getenv(\n    'PAY_URL',\n    'https://pay.test')", OPTIONAL),
+        ("a.py", "if 'PAY_URL' in os.environ:\n    pay(os.environ['PAY_URL'])", OPTIONAL),
+        ("a.js", "process.env.PAY_URL ?? ''", OPTIONAL),
+        ("a.ts", "  PAY_URL: z.string()\n    .optional(),", OPTIONAL),
+        ("a.rb", 'ENV.fetch("PAY_URL") { nil }', OPTIONAL),
+        ("resources/application.properties", "pay=${PAY_URL:}", OPTIONAL),
+        ("a.py", "app.config.get('PAY_URL')", None),
+        ("settings/dev.py", "os.environ['PAY_URL']", None),
+    ],
+)
+def test_the_way_a_variable_is_read_shows_the_need(tmp_path, file, code, need):
+    write_files(tmp_path, {file: code})
+    assert find_needs(read_project(tmp_path)).get("PAY_URL") is need
+
+
+@pytest.mark.parametrize(
+    ("files", "option", "words"),
+    [
+        ({"a.go": 'os.Getenv("SHARED_SECRET")'}, "env", "for SHARED_SECRET."),
+        ({"a.py": "os.getenv('MAIL_PASSWORD', 'changeme')"}, "env", "for MAIL_PASSWORD."),
+        ({"a.py": "envbool('DEBUG', 'True')"}, "env", "require DEBUG."),
+        ({"a.py": "os.getenv('COLOUR', 'red')", ".env": "COLOUR=blue"}, "env", "for COLOUR."),
+        ({"a.py": "os.getenv('OWNER')", "README.md": "docker run -e OWNER=me"}, "env", "for OWNER."),
+        ({"a.go": "viper.ReadInConfig()"}, "env", "read by a.go"),
+        ({"a.py": "class Settings(BaseSettings):"}, "env", "read by a.py"),
+        ({"A.java": '@Value("${jwt.secret}")'}, "env", "read by A.java"),
+        ({"config/config.yaml": "site: http://localhost"}, "env", "config/config.yaml has"),
+        ({"site.example.toml": "", "a.rs": 'read("site.toml")'}, "env", "from site.example.toml"),
+        ({"a.py": "import sqlite3\nos.getenv('DB_FILE', 'a.db')"}, "env", "for DB_FILE."),
+        ({"a.py": "import sqlite3"}, "uploads", "SQLite"),
+        ({"a.go": "os.WriteFile(name)"}, "uploads", "by a.go"),
+        ({"go.mod": "github.com/lib/pq"}, "before-release", "tables"),
+        ({"go.mod": "lib/pq", "a.go": 'case "migrate": Migrate(db)'}, "before-release", "tables"),
+        ({"Dockerfile": "FROM a\nCOPY . .\nEXPOSE 80"}, "command", "no server"),
+        ({"Dockerfile": "FROM a\nCOPY . .\nCMD a", "vite.config.js": "env.PORT"}, "port", "PORT"),
+    ],
+)
+def test_what_is_unproven_is_named_and_an_answer_settles_it(tmp_path, files, option, words):
+    assert list_doubts(make_plan(tmp_path, IMAGE)) == []
+    assert words in make_plan(tmp_path, files).questions[option].doubt
+    assert option not in list_doubts(make_plan(tmp_path, {}, **{option: "81" if option == "port" else "none"}))
+
+
+def test_no_value_of_a_sample_is_copied(tmp_path):
+    files = {".env.example": "TITLE=Sample\nMAIL_PORT=1025", "a.py": "env('TITLE'); getenv('MAIL_PORT')"}
+    plan = make_plan(tmp_path, DJANGO | files)
+    assert (plan.environment["TITLE"], "MAIL_PORT" in plan.environment) == ("@@TITLE@@", False)
+    assert plan.questions["env"].doubt == "It seems to require TITLE. It has no default for production for MAIL_PORT."
+
+
+def test_an_answer_that_leaves_out_a_required_variable_settles_nothing(tmp_path):
+    files = IMAGE | {"a.py": "os.environ['OWNER'], os.environ['TITLE']"}
+    assert "require TITLE." in make_plan(tmp_path, files, env="OWNER=me").obstacles[0]
+    plan = make_plan(tmp_path, {}, env="'OWNER=A B' none")
+    assert (plan.environment, plan.obstacles) == ({"OWNER": "A B"}, [])
+
+
+def test_an_answer_connects_the_database(tmp_path):
+    assert "--env NAME=@@DATABASE_URL@@" in make_plan(tmp_path, IMAGE, database="postgres", env="none").obstacles[0]
+    assert make_plan(tmp_path, {}, database="postgres", env="STORE=@@DATABASE_URL@@").obstacles == []
+
+
+@pytest.mark.parametrize(("code", "word"), [("getenv('DB') == 'postgres'", "postgres"), ("getenv('DB_TYPE')", None)])
+def test_the_word_for_the_database_comes_from_the_code_or_from_the_user(tmp_path, code, word):
+    plan = make_plan(tmp_path, IMAGE | {"requirements.txt": "psycopg\npymysql", "a.py": code})
+    assert (plan.environment.get("DB"), "DB_TYPE must be" in plan.questions["env"].doubt) == (word, not word)
+
+
+@pytest.mark.parametrize(
+    ("files", "command", "doubts"),
+    [
+        ({"db.js": TABLE, "b.js": "require('./db')"}, "", []),
+        ({"migrate.js": TABLE}, "node migrate.js", []),
+        ({"reset.js": TABLE}, "node reset.js", ["before-release"]),
+        ({}, "", ["before-release"]),
+    ],
+)
+def test_code_that_creates_tables_counts_only_if_something_runs_it(tmp_path, files, command, doubts):
+    plan = make_plan(tmp_path, CONNECTS | files)
+    assert (plan.app["before_release"], list_doubts(plan)) == (command, doubts)
+
+
+def test_an_image_that_runs_the_procfile_gets_no_workers(tmp_path):
+    files = {"Dockerfile": f"{DOCKERFILE}CMD bin/boot", "bin/boot": "run('Procfile')", "Gemfile": "pg\nresque"}
+    plan = make_plan(
+        tmp_path, files | {"Procfile": "web: bin/up\njobs: resque", "bin/up": "db:prepare $DATABASE_URL"}
+    )
+    assert ("workers" in plan.app, plan.obstacles, list_doubts(plan)) == (False, [], [])
+
+
+@pytest.mark.parametrize(
+    ("files", "key", "value"),
+    [
+        ({"Dockerfile": "FROM a AS amd64\nCOPY . .\nFROM a AS arm64\nCOPY . ."}, "build_target", "amd64"),
+        ({"Dockerfile": "FROM a\nCOPY . .\nCMD uwsgi a.ini", "a.ini": "http-socket = :8001"}, "port", 8001),
+        (FLASK | {"Dockerfile": "ARG V\nFROM a:$V\nCOPY . ."}, "image", None),
+        (IMAGE | {"index.php": "session_start();"}, "sticky", True),
+    ],
+)
+def test_an_image_is_read_to_the_end(tmp_path, files, key, value):
+    assert make_plan(tmp_path, files).app.get(key) == value
+
+
+def test_a_file_of_defaults_that_the_build_names_is_deployed(tmp_path):
+    names = (".env", ".env.docker", ".env.production")
+    files = {"Dockerfile": f"{DOCKERFILE}RUN cat .env.docker .env.production"} | dict.fromkeys(names, "")
+    exclude = make_plan(tmp_path, files).list_layers(read_project(tmp_path))["app"]["exclude"]
+    assert [name for name in names if not is_excluded(name, exclude)] == [".env.docker"]
+
+
+def test_the_web_servers_module_comes_before_a_workers(tmp_path):
+    files = {"requirements.txt": "flask", "celery_worker.py": "app = create_app()", "wsgi.py": "site = create_app()"}
+    assert make_plan(tmp_path, files).app["command"].endswith(" wsgi:site")
+
+
+def test_maven_builds_the_profile_for_production(tmp_path):
+    assert " -Pprod " in make_plan(tmp_path, {"pom.xml": "<id>prod</id>"}).new_files[IMAGE_FILE]
+
+
+@pytest.mark.parametrize(("script", "is_built"), [("tsc", True), ("npm run build --prefix panel", False)])
+def test_a_frontend_is_built_unless_the_top_script_builds_it(tmp_path, script, is_built):
+    files = {"package.json": json.dumps({"scripts": {"start": "node a.js", "build": script}})}
+    plan = make_plan(tmp_path, files | {"panel/package.json": '{"scripts": {"build": "vite build"}}'})
+    assert ("cd panel/" in str(plan.app["build"])) == is_built
+
+
+def test_an_empty_submodule_is_named(tmp_path):
+    assert "'theme' is empty" in make_plan(tmp_path, IMAGE | {".gitmodules": "\tpath = theme"}).obstacles[0]
+
+
+@pytest.mark.slow
+def test_enter_makes_a_required_variable_a_secret_that_must_be_set(desk):
+    write_files(desk.folder, FLASK | {"pay.py": "os.environ['PAY_URL']"})
+    desk.monkeypatch.setattr("sys.stdin", Keyboard("\n" * 6))
+    code, printed, _ = desk.holdfast("init")
+    assert (code, "secret set PAY_URL" in printed) == (Exit.OK, True)
+    assert read_layers()["app"]["environment"]["PAY_URL"] == "@@PAY_URL@@"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("folder", "migration"),
+    [
+        (ROOT / "examples/container/poll", "python poll.py prepare"),
+        (ROOT / "examples/django/site", "python manage.py migrate --noinput"),
+        (ROOT / "examples/node/notes", "node migrate.js"),
+        (ROOT / "examples/php/site", "php migrate.php"),
+        (DATA / "languages/python", 'test "$PORT" -gt 0 && echo prepared'),
+        *((DATA / "languages" / name, None) for name in ("go", "java", "node", "ruby")),
+    ],
+)
+def test_the_examples_need_no_answer(desk, folder, migration):
+    shutil.copytree(folder, desk.folder, dirs_exist_ok=True)
+    assert (desk.holdfast("init")[0], FILE.exists()) == (Exit.OK, True)
+    assert read_layers()["app"].get("before_release") == migration
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("project", [DJANGO, IMAGE, NODE_WITH_DATABASE, {"index.php": ""}, {"pom.xml": ""}])
+def test_long_repetitions_are_read_in_little_time(tmp_path, project):
+    units = ("\n", " ", "A", "A_", "env.AB ", "curl ", "heroku-php- ", "image: a", "{ ", "open(", "require ", "'")
+    text = "sourceCompatibility" + "".join(unit * (30_000 // len(unit)) for unit in units)
+    names = ("a.py", "shop/settings.py", "README.md", ".gitignore", "config/config.yml", "build.gradle", "serve")
+    begun_s = time.process_time()
+    make_plan(tmp_path, project | dict.fromkeys(names, text) | {"Procfile": "web: " + text.replace("\n", "")})
+    assert time.process_time() - begun_s < 10
