@@ -1,9 +1,12 @@
 """Log lines of every host are found, whichever server is left."""
 
+import json
 import time
+from base64 import b64encode
 
 import pytest
 
+from holdfast.host.waiting import holds_within
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
@@ -54,6 +57,53 @@ def test_a_long_line_is_found_whole_or_says_that_it_was_cut(logging: LabCluster)
             time.sleep(0.5)
         ((_, text),) = lines
         assert text.endswith(f" end{size}" if size < 300_000 else " bytes)")
+
+
+RECEIVER = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+class Push(BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open("/run/pushes", "ab") as file:
+            file.write(self.headers["Authorization"].encode() + self.rfile.read(int(self.headers["Content-Length"])))
+        self.send_response(204)
+        self.end_headers()
+HTTPServer(("127.0.0.1", 3100), Push).serve_forever()
+"""
+
+
+def test_lines_are_forwarded_and_an_application_is_scraped_under_systemd(logging: LabCluster) -> None:
+    """What a rig cannot show: the units' sandboxes, the firewall, and an apply while the destination is dead."""
+    before = logging.file.read_text()
+    (logging.file.parent / "loki.key").write_text("open sesame\n")
+    destination = "{kind: loki, url: 'http://127.0.0.1:3100/loki/api/v1/push', user: shop, password: loki.key}"
+    logging.edit("logs: {hosts: [b, c]", f"logs: {{forward: {{far: {destination}}}, hosts: [b, c]")
+    logging.edit("command: python3 -m shop,", "command: python3 -m shop, metrics: /api/products,")
+    try:
+        logging.holdfast("apply", "-y", timeout_s=600)
+        write(logging, "wren", 1)
+
+        def warned_hosts() -> set[str]:
+            members = logging.data("status", expect=None)["members"]
+            return {member["host"] for member in members if "EXPORT_FAILING" in member["warnings"]}
+
+        assert holds_within(lambda: warned_hosts() == set(logging.hosts), 60, 2)
+        logging.inside("a", "systemd-run", "--collect", "--unit=receiver", "python3", "-c", RECEIVER)
+        assert holds_within(lambda: "wren 1" in logging.inside("a", "cat", "/run/pushes", check=False), 120, 2)
+        assert logging.inside("a", "cat", "/run/pushes").startswith(
+            f"Basic {b64encode(b'shop:open sesame').decode()}"
+        )
+
+        targets_file = "/var/lib/prometheus-targets/applications.json"
+        assert holds_within(lambda: "app:app" in logging.inside("b", "cat", targets_file, check=False), 90, 2)
+        curl = ("curl", "--silent", "--insecure", "--output", "/dev/null", "--write-out", "%{http_code}")
+        identity = ("--cert", "/etc/prometheus/tls/client.crt", "--key", "/etc/prometheus/tls/client.key")
+        for target in json.loads(logging.inside("b", "cat", targets_file)):
+            assert logging.inside("b", *curl, *identity, f"https://{target['targets'][0]}/app/app") == "200"
+        assert logging.inside("b", *curl, f"https://{logging.vip}/api/products") == "404"
+    finally:
+        logging.inside("a", "systemctl", "stop", "receiver", check=False)
+        logging.file.write_text(before)
+        logging.holdfast("apply", "-y", timeout_s=600)
 
 
 def test_a_server_that_lost_all_lines_is_complete_again(logging: LabCluster, measured: Measured) -> None:

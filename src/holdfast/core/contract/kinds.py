@@ -154,6 +154,7 @@ class HttpTerms(Terms):
     - ``is_single``: whether only one of its hosts listens at a time. The others refuse connections.
     - ``is_cgi``: whether it gets headers as CGI variables, whose names do not tell ``_`` from ``-``.
     - ``is_sticky``: whether each visitor stays with one server.
+    - ``private_path``: a path that no visitor may reach.
     """
 
     kind: ClassVar[str] = "http"
@@ -166,6 +167,7 @@ class HttpTerms(Terms):
     is_single: bool = False
     is_cgi: bool = False
     is_sticky: bool = False
+    private_path: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,10 +1,11 @@
 """Internal services: applications that are not behind the edge, and that only named applications can reach."""
 
 from dataclasses import dataclass
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from pydantic import Field
 
+from holdfast.config.fields import matching
 from holdfast.config.spec import ApplicationOptions, Layer, Spec
 from holdfast.core.contract.kinds import Terms
 
@@ -13,6 +14,10 @@ TCP_HEALTH = "tcp"
 # An application behind the edge that has no health path must still answer, with any status: a server may open its
 # port and then fail to load its code, or hang. Few programs do much work for this path.
 ANY_ANSWER_PATH = "/robots.txt"
+# Closing /index.php would close the whole site.
+MetricsPath = Annotated[
+    str, matching(r"(?=.{0,100}$)(/(?![Ii]ndex\.|\.+(/|$))[A-Za-z0-9._-]+)+/?", "a path such as /metrics")
+]
 
 
 class ServiceOptions(ApplicationOptions):
@@ -23,6 +28,7 @@ class ServiceOptions(ApplicationOptions):
         description="Makes this an internal service: it is not behind the edge, and only these applications reach "
         "it. For a layer named `search`, they refer to @@SEARCH_HOST@@, @@SEARCH_PORT@@ or @@SEARCH_URL@@.",
     )
+    metrics: MetricsPath = Field(default="", description="Path of its Prometheus metrics; closed to visitors.")
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,6 +51,9 @@ class Code(Enum):
     MAIL_REFUSED = "the mail service has permanently rejected mail"
     MAIL_HELD = "an application has sent more mail than its limit allows, and the rest is held"
 
+    EXPORT_FAILING = "logs or metrics do not reach an outside service"
+    SCRAPE_FAILING = "an application's own metrics cannot be collected"
+
     ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
 
     DATA_CORRUPT = "a member has found a damaged page in its copy of the data"

@@ -9,6 +9,7 @@ from holdfast.config.sources.recipe import release_directories, split_release_na
 from holdfast.config.spec import Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Need, Offer
 from holdfast.core.contract.egress import UntrustedUser
+from holdfast.core.contract.hooks.monitoring import OwnMetricsTerms
 from holdfast.core.contract.kinds import HttpTerms, KeptFilesTerms
 from holdfast.core.contract.parts import (
     Archive,
@@ -117,12 +118,15 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         options.single,
         is_cgi=bool(options.php),
         is_sticky=options.sticky and not options.single,
+        private_path=options.metrics,
     )
     service_terms = ServiceTerms(options.health, options.single)
     # The port is unauthenticated: the application trusts the edge's X-Forwarded-* headers, whoever sends them.
     offer = Offer(service_terms if options.clients else http_terms, port_of(layer), unauthenticated=True)
+    metrics_terms = OwnMetricsTerms(options.metrics, health_host)
+    metrics_offers = [Offer(metrics_terms, offer.port, unauthenticated=True)] if options.metrics else []
     return Declaration(
-        offers=(offer, *_backup_offers(spec, layer, host)),
+        offers=(offer, *metrics_offers, *_backup_offers(spec, layer, host)),
         needs=tuple(needs),
         user=app_name(layer),
         untrusted_users=(_untrusted_user(spec, layer),),

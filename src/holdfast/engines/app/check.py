@@ -54,6 +54,8 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         for option, message, hint in check_options(spec, layer):
             option_path = [key for key in option.split(".") if key]
             yield Problem(("layers", layer.name, *option_path), message, hint)
+    if AppOptions.of(layer).metrics and not spec.of_kind("metrics"):
+        yield Problem(("layers", layer.name, "metrics"), "no layer collects metrics", "add the layer `metrics: {}`")
     yield from check_writable_paths(spec, layer)
     yield from check_volumes(spec, layer)
     yield from _check_write_behind(spec, layer)

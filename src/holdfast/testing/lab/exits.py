@@ -1,6 +1,6 @@
 """Find *exits*: options in a cluster file that would connect a lab (a local test cluster) to an outside service.
 
-An option refers to a service if its type is `Server`, or if it names a file that contains a URL.
+An option refers to a service if its type is `Server` or `Destination`, or if it names a file that contains a URL.
 A new engine or type of storage is therefore covered without being listed here. Only the edge layer needs rules of
 its own, because it uses servers that no option names, such as Let's Encrypt.
 """
@@ -15,6 +15,7 @@ from pydantic import BaseModel
 
 from holdfast.config.fields import Server
 from holdfast.config.options.announce import LAB_ENDPOINT, Announce
+from holdfast.config.options.destinations import Destination
 from holdfast.config.spec import Spec
 from holdfast.core.registry import registry
 
@@ -49,7 +50,9 @@ def _find_services(spec: Spec, read: Callable[[str], str]) -> Iterator[tuple[str
 
 
 def _find_servers(option: str, value: object) -> Iterator[tuple[str, str]]:
-    if isinstance(value, BaseModel):
+    if isinstance(value, Destination):
+        yield f"{option}.url", value.url
+    elif isinstance(value, BaseModel):
         for name, field in type(value).model_fields.items():
             content = getattr(value, name)
             if content and _SERVER_VALIDATOR in field.metadata:

@@ -115,6 +115,23 @@ class MetricsTerms(Terms):
     no_client_certificate: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class OwnMetricsTerms(Terms):
+    """The metrics that an application exposes itself, at ``path`` and under the host name ``host_header``."""
+
+    kind: ClassVar[str] = "own-metrics"
+    path: str
+    host_header: str
+
+
+@dataclass(frozen=True, slots=True)
+class ScrapeRouteTerms(Terms):
+    """The ``path`` at which clients with a metrics certificate get the `OwnMetricsTerms` of a layer on this host."""
+
+    kind: ClassVar[str] = "scrape-route"
+    path: str
+
+
 def page_url(spec: Spec, options: MonitoringOptions) -> str:
     """Return the URL of the console, or "" if it is not public."""
     address = spec.edge.vip or spec.hosts[0].address

@@ -11,7 +11,7 @@ from itertools import combinations
 from holdfast.config.options.ports import CACHE_ROUTE_SLOTS
 from holdfast.config.spec import ApplicationOptions, Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.core.contract.context import Binding, Context, Declaration, Need, Offer
-from holdfast.core.contract.hooks.monitoring import MetricsTerms
+from holdfast.core.contract.hooks.monitoring import MetricsTerms, OwnMetricsTerms, ScrapeRouteTerms
 from holdfast.core.contract.kinds import PATIENT_ADDRESS, CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 from holdfast.core.contract.parts import (
     Directory,
@@ -25,7 +25,7 @@ from holdfast.core.contract.parts import (
     systemd_drop_in,
     value_mark,
 )
-from holdfast.core.contract.services import LocalServiceTerms
+from holdfast.core.contract.services import LocalServiceTerms, ServiceOptions
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.thresholds import sessions_per_host
@@ -108,7 +108,12 @@ def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
     """Return the edge hosts. If there is an edge layer or anything to route to, also return the application hosts."""
     has_routes = spec.of_kind("database") or _caches(spec) or services.used_services(spec)
     app_hosts = spec.hosts_of("app") if has_routes else ()
-    return tuple(sorted({*app_hosts, *web.place(spec)}))
+    scraped_hosts = (host for layer in _scraped_applications(spec) for host in layer.hosts)
+    return tuple(sorted({*app_hosts, *scraped_hosts, *web.place(spec)}))
+
+
+def _scraped_applications(spec: Spec) -> list[Layer]:
+    return [layer for layer in spec.of_kind("app") if ServiceOptions.of(layer).metrics]
 
 
 def ports_of(layer: Layer) -> tuple[int, int]:
@@ -179,6 +184,10 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
         needs.append(Need("service", layer.name, starts_first=False))
     if spec.of_kind("metrics"):
         offers.append(Offer(MetricsTerms(ALERTS, RECORDS, CHARTS), METRICS_PORT))
+    for layer in _scraped_applications(spec):
+        if host.name in layer.hosts:
+            offers.append(Offer(ScrapeRouteTerms(f"/app/{layer.name}"), METRICS_PORT, layer=layer.name))
+            needs.append(Need("own-metrics", layer.name, scope="here", starts_first=False))
     web_declaration = web.declare(spec, host)
     return Declaration(
         (*offers, *web_declaration.offers),
@@ -338,6 +347,7 @@ def _render_configuration(context: Context) -> str:
         cross_site_connect_ms=CROSS_SITE_CONNECT_MS,
         statistics=STATISTICS_SOCKET,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
+        scraped=context.bindings_of(OwnMetricsTerms),
         databases=list(routed_databases(context)),
         patient_address=PATIENT_ADDRESS,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],

@@ -278,6 +278,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "options": options,
         "routes": routes(context),
         "default_app": default_app,
+        "private_paths": rules.private_path_patterns({name: app.private_path for name, app in terms_by_app.items()}),
         "staging_copies": context.bindings_of(StagingTerms),
         "staging_tls_ports": _staging_tls_ports(context),
         "cluster_ca": CLUSTER_CA,

@@ -86,6 +86,16 @@ def _guard_pattern(domain: str, path: str) -> str:
     return start + "".join(f"{_SEPARATOR}{script}{_any_case(segment)}" for segment in segments) + r"(?![\w-])"
 
 
+def private_path_patterns(paths: Mapping[str, str]) -> list[str]:
+    """Return the patterns of an application's name followed by a URL that may lead to its path in ``paths``."""
+    return [
+        pattern
+        for name, path in paths.items()
+        if path
+        for pattern in (_guard_pattern(name, path.rstrip("/")), f"^{_host_pattern(name)}(?=/){_DOT_SEGMENT}")
+    ]
+
+
 def _by_rank(rules: Mapping[str, Any]) -> list[tuple[Place, Any]]:
     return sorted(((Place.parse(text), rules[text]) for text in sorted(rules)), key=lambda rule: rule[0].rank)
 

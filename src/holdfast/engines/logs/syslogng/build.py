@@ -1,23 +1,41 @@
 """Build the syslog-ng processes that send a host's logs.
 
-There is one sender process for each log server, so that a dead server does not delay the lines for the others.
+There is one sender process for each log server and each destination of `forward`, so that a dead server does
+not delay the lines for the others.
 """
 
 import re
 from collections.abc import Iterable
 from dataclasses import asdict
+from urllib.parse import urlsplit
 
+from holdfast.config.options.destinations import destination_files
+from holdfast.config.options.forwarding import ForwardingOptions, LogDestination
 from holdfast.config.spec import Host, Layer, Spec
 from holdfast.core.contract.context import Binding, Context, Declaration, Need
 from holdfast.core.contract.hooks.logs import LogIntakeTerms
 from holdfast.core.contract.kinds import LogFileTerms
-from holdfast.core.contract.parts import Directory, Effect, File, Package, Part, Unit, User, systemd_unit, value_mark
+from holdfast.core.contract.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    Unit,
+    User,
+    escape_marks,
+    systemd_unit,
+    value_mark,
+)
 from holdfast.core.contract.templates import render
 
 NAME = "syslogng"
 FOLDER = f"/etc/{NAME}"
 # Longer lines are truncated. That leaves room for JSON escaping within the 1 MB that log servers accept.
 LINE_MAX_BYTES = 300_000
+# Loki refuses lines of more than 256 kB.
+FORWARDED_LINE_MAX_BYTES = 250_000
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -38,6 +56,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
+    destinations = sorted(ForwardingOptions.of(context.layer).forward.items())
     return (
         # The package's own service is masked, because it would copy every line of the journal into files.
         Package("syslog-ng-core", masked=True),
@@ -46,34 +65,71 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER),
         File(f"{FOLDER}/ca.crt", value_mark("pki/ca.crt")),
         *(part for server in context.bindings_of(LogIntakeTerms) for part in _sender_parts(context, server)),
+        *(part for name, destination in destinations for part in _forwarder_parts(context, name, destination)),
     )
 
 
-def sender_unit(server: str) -> str:
-    """Return the unit that sends lines to the log server on the host ``server``."""
-    return f"{NAME}-{server}.service"
+def sender_unit(sender: str) -> str:
+    """Return the unit of a sender, which is named after a log server's host, or by `forwarder_name`."""
+    return f"{NAME}-{sender}.service"
+
+
+def forwarder_name(destination: str) -> str:
+    """Return the name of the sender for an entry of `forward`. No host's name has a dot."""
+    return f"forward.{destination}"
 
 
 def _sender_parts(context: Context, server: Binding[LogIntakeTerms]) -> Iterable[Part]:
-    server_name, terms = server.host.name, server.offer.terms
-    unit = sender_unit(server_name)
-    config = f"{FOLDER}/{server_name}.conf"
-    text = render(
-        __package__,
-        "sender.conf.j2",
-        host=context.host.name,
-        url=f"https://{server_name}:{server.offer.port}/",
-        user=terms.user,
-        password=value_mark(terms.secret),
-        folder=FOLDER,
-        files=[_log_file_variables(log_file.offer.terms) for log_file in context.bindings_of(LogFileTerms)],
-        line_max_bytes=LINE_MAX_BYTES,
-    )
+    sender, terms = server.host.name, server.offer.terms
+    url = f"https://{sender}:{server.offer.port}/"
+    text = _render_config(context, "sender.conf.j2", url=url, user=terms.user, password=value_mark(terms.secret))
     # Append a comment that changes whenever the trusted CAs change. The changed file then restarts the sender.
-    text += context.spec.rotation.comment
+    return _process_parts(sender, text + context.spec.rotation.comment)
+
+
+def _forwarder_parts(context: Context, name: str, destination: LogDestination) -> Iterable[Part]:
+    sender = forwarder_name(name)
+    login_file = f"{FOLDER}/{sender}.password" if destination.user else ""
+    yield Package("ca-certificates")
+    for option, path in destination_files("forward", {name: destination}).items():
+        secret = Secret(f"{context.layer.name}/{option.replace('.', '-')}", file=path)
+        prefix = f"{escape_marks(destination.user)}:" if option.endswith(".password") else ""
+        yield secret
+        yield File.private(
+            f"{FOLDER}/{option}", prefix + value_mark(secret.name), NAME, sender_unit(sender), Effect.RESTART
+        )
+    text = _render_config(
+        context,
+        "forwarder.conf.j2",
+        line_max_bytes=FORWARDED_LINE_MAX_BYTES,
+        cluster=context.spec.name,
+        destination=destination,
+        url=urlsplit(destination.url),
+        ca_file=f"{FOLDER}/{sender}.ca" if destination.ca else "/etc/ssl/certs/ca-certificates.crt",
+        buffer_folder=f"/var/lib/{NAME}/{sender}",
+        staging_domains=sorted(staging.domain for staging in context.spec.stagings.values() if staging.domain),
+    )
+    yield from _process_parts(sender, text, is_forwarder=True, login_file=login_file)
+
+
+def _render_config(context: Context, template: str, line_max_bytes: int = LINE_MAX_BYTES, **values: object) -> str:
+    files = [_log_file_variables(log_file.offer.terms) for log_file in context.bindings_of(LogFileTerms)]
+    return render(
+        __package__,
+        template,
+        host=context.host.name,
+        folder=FOLDER,
+        files=files,
+        line_max_bytes=line_max_bytes,
+        **values,
+    )
+
+
+def _process_parts(sender: str, text: str, *, is_forwarder: bool = False, login_file: str = "") -> Iterable[Part]:
+    unit, config = sender_unit(sender), f"{FOLDER}/{sender}.conf"
     yield File.private(config, text, NAME, unit, Effect.RESTART)
-    service = render(__package__, "sender.service.j2", name=NAME, to=server_name, config=config)
-    yield systemd_unit(unit, service)
+    values = {"name": NAME, "to": sender, "config": config, "is_forwarder": is_forwarder, "login_file": login_file}
+    yield systemd_unit(unit, render(__package__, "sender.service.j2", **values))
     # Without --no-caps, syslog-ng drops root's capabilities first, and then cannot read the private configuration.
     yield Unit(unit, verify=("syslog-ng", "--syntax-only", "--no-caps", f"--cfgfile={config}"))
 

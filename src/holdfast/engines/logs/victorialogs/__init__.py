@@ -1,5 +1,7 @@
 """VictoriaLogs: stores the log lines of all hosts on two servers, each with a full copy."""
 
+from holdfast.config.options.destinations import find_malformed_files
+from holdfast.config.options.forwarding import forwarding_files
 from holdfast.core.contract.component import Component, Membership, Monitoring, Rules
 from holdfast.engines.logs.victorialogs.build import ARCHIVE, PARTITIONS, build, declare, history
 from holdfast.engines.logs.victorialogs.probes import probes
@@ -21,6 +23,11 @@ component = Component(
     membership=Membership(
         data_folders=lambda _context: (PARTITIONS, ARCHIVE), archives=server_hosts, history=history
     ),
-    rules=Rules(weaknesses=weaknesses),
+    rules=Rules(
+        weaknesses=weaknesses,
+        files=forwarding_files,
+        check_files=lambda _spec, layer, texts, _now: find_malformed_files(layer, texts),
+        dropped_in_lab=("forward",),
+    ),
     monitoring=Monitoring(log_search=log_search),
 )

@@ -7,8 +7,10 @@ from pydantic import Field, PlainValidator
 
 from holdfast.common.finding import Finding, Severity
 from holdfast.config.fields import size_schema, size_validator
+from holdfast.config.options.destinations import find_unencrypted
+from holdfast.config.options.forwarding import ForwardingOptions
 from holdfast.config.options.storage import Days
-from holdfast.config.spec import Layer, Options, Spec
+from holdfast.config.spec import Layer, Spec
 
 # The disk space of a typical line, after compression.
 LINE_BYTES = 50
@@ -18,7 +20,7 @@ QUIET_LINES_PER_DAY = 86_400
 DiskQuota = Annotated[str, PlainValidator(size_validator("10gb", ("gb", "tb"))), size_schema("gb", "tb")]
 
 
-class LogsOptions(Options):
+class LogsOptions(ForwardingOptions):
     """Options of the logs layer."""
 
     keep: Days = Field(default="30d", description="Retention: how long lines are kept.")
@@ -54,11 +56,12 @@ def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Yield findings about log lines that may be lost early: a single server, or too small a quota."""
+    """Yield findings about a single server, an unencrypted destination, and too small a quota."""
     if len(server_hosts(spec, layer)) == 1 and len(spec.hosts) > 1:
         description = f"all log lines are lost with host {layer.hosts[0]}"
         yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity=Severity.LOW)
     options = LogsOptions.of(layer)
+    yield from find_unencrypted(layer, "forward", options.forward)
     if layer.hosts and (lines := options.max_lines_per_day) < QUIET_LINES_PER_DAY * len(spec.hosts):
         yield Finding(
             f"logs will be deleted before {options.keep} have passed: `room: {options.room}` is enough for only "

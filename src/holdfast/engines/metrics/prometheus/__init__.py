@@ -7,12 +7,12 @@ from holdfast.engines.metrics.prometheus.members import build_probing_parts, dra
 from holdfast.engines.metrics.prometheus.probes import probes
 from holdfast.engines.metrics.prometheus.spec import (
     MetricsOptions,
+    all_user_files,
     check,
-    check_file_contents,
+    check_all_files,
     mail_routes,
     place,
     server_hosts,
-    user_files,
     weaknesses,
 )
 from holdfast.engines.metrics.prometheus.symptoms import SYMPTOMS
@@ -33,9 +33,9 @@ component = Component(
     rules=Rules(
         check=check,
         weaknesses=weaknesses,
-        files=user_files,
-        check_files=check_file_contents,
-        dropped_in_lab=("alerts", "heartbeat"),
+        files=all_user_files,
+        check_files=check_all_files,
+        dropped_in_lab=("alerts", "heartbeat", "remote_write"),
     ),
     membership=Membership(data_folders=data_folders, archives=server_hosts, history=history),
     diagnostics=Diagnostics(symptoms=SYMPTOMS, mail_routes=mail_routes),

@@ -22,7 +22,7 @@ from holdfast.core.contract.parts import (
 )
 from holdfast.core.contract.templates import MANAGED_HEADER, render
 from holdfast.engines.damaged_data import quarantine_setting
-from holdfast.engines.metrics.prometheus import routes, rules
+from holdfast.engines.metrics.prometheus import export, routes, rules
 from holdfast.engines.metrics.prometheus.alerts import CHARTS, HOST_ALERTS, LIMITS, MONITORING_ALERTS
 from holdfast.engines.metrics.prometheus.spec import MetricsOptions, mail_service_secrets, server_hosts, user_files
 
@@ -60,7 +60,12 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Offer(AlertsTerms(receiver=routes.OPERATORS_RECEIVER), ALERTMANAGER_PORT),
             Offer(MetricsStoreTerms(), SERVER_PORT),
         ),
-        needs=(Need("metrics", starts_first=False), Need("alerts", starts_first=False), *checked),
+        needs=(
+            Need("metrics", starts_first=False),
+            Need("alerts", starts_first=False),
+            Need("scrape-route", starts_first=False, optional=True),
+            *checked,
+        ),
         peers=(Peer(MESH_PORT, "deduplication of alert notifications"), judges),
         identities=("metrics",),
     )
@@ -122,7 +127,8 @@ def _server_parts(context: Context) -> Iterable[Part]:
     scrape_targets, options = context.bindings_of(MetricsTerms), MetricsOptions.of(context.layer)
     settings = rules.configuration(scrape_targets, context.bindings_of(AlertsTerms), rules_path, TLS)
     yield Package("prometheus")
-    yield _json_file(config_path, settings, SERVER_UNIT)
+    yield from export.export_parts(context, FOLDER)
+    yield _json_file(config_path, export.add_exports(settings, context, FOLDER), SERVER_UNIT)
     yield _json_file(
         rules_path,
         rules.rules(scrape_targets, runbook_url(context.spec, options), page_url(context.spec, options)),

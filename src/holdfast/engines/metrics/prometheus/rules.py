@@ -22,11 +22,7 @@ def configuration(
     scrape_targets: ScrapeTargets, alertmanagers: tuple[Binding[AlertsTerms], ...], rules_path: str, tls_folder: str
 ) -> dict[str, Any]:
     """Return the server's configuration."""
-    tls_config = {
-        "ca_file": f"{tls_folder}/ca.crt",
-        "cert_file": f"{tls_folder}/client.crt",
-        "key_file": f"{tls_folder}/client.key",
-    }
+    tls_config = client_tls(tls_folder)
     targets = [f"{binding.host.name}:{binding.offer.port}" for binding in alertmanagers]
     return {
         "global": {"scrape_interval": f"{DEFAULT_INTERVAL_S}s", "evaluation_interval": f"{DEFAULT_INTERVAL_S}s"},
@@ -37,6 +33,15 @@ def configuration(
         "scrape_configs": [
             _scrape_config(name, bindings, tls_config) for name, bindings in _group_by_job(scrape_targets).items()
         ],
+    }
+
+
+def client_tls(tls_folder: str) -> dict[str, str]:
+    """Return the `tls_config` with which the server connects to the cluster's members."""
+    return {
+        "ca_file": f"{tls_folder}/ca.crt",
+        "cert_file": f"{tls_folder}/client.crt",
+        "key_file": f"{tls_folder}/client.key",
     }
 
 

@@ -12,6 +12,13 @@ from holdfast.common.domains import covers
 from holdfast.common.finding import Finding, Severity
 from holdfast.config.fields import Section, Server, matching
 from holdfast.config.options import key_files
+from holdfast.config.options.destinations import (
+    Destination,
+    DestinationName,
+    destination_files,
+    find_malformed_files,
+    find_unencrypted,
+)
 from holdfast.config.options.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailRoute, MailService, find_blocked_port
 from holdfast.config.options.storage import Days, Word
 from holdfast.config.spec import ApplicationOptions, Layer, Problem, Spec
@@ -74,6 +81,9 @@ class MetricsOptions(MonitoringOptions):
         description="File with a URL to call every minute. Use a service that alerts you when the calls stop, such "
         "as healthchecks.io.",
     )
+    remote_write: dict[DestinationName, Destination] = Field(
+        default_factory=dict, description="Other services that get all metrics, by name."
+    )
 
     @property
     def has_alert_receiver(self) -> bool:
@@ -94,6 +104,20 @@ def user_files(layer: Layer) -> Mapping[str, str]:
         paths |= {f"alerts.{index}.{kind}": getattr(receiver, kind) for kind in URL_CHANNELS}
         paths |= {f"alerts.{index}.mail.password": receiver.mail.password} if receiver.mail else {}
     return {option: path for option, path in paths.items() if path}
+
+
+def all_user_files(layer: Layer) -> Mapping[str, str]:
+    """Return the `user_files`, and the files of `remote_write`."""
+    return {**user_files(layer), **destination_files("remote_write", MetricsOptions.of(layer).remote_write)}
+
+
+def check_all_files(
+    spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime
+) -> tuple[Problem | Finding, ...]:
+    """Check the contents of `all_user_files`."""
+    alert_texts = {option: texts[option] for option in user_files(layer)}
+    other_texts = {option: text for option, text in texts.items() if option not in alert_texts}
+    return (*check_file_contents(spec, layer, alert_texts, now), *find_malformed_files(layer, other_texts))
 
 
 def mail_service_secrets(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
@@ -209,8 +233,9 @@ def _find_unsafe_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Ite
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Yield a finding if some failure could occur without anybody being notified."""
+    """Yield a finding if some failure could occur without anybody being notified, or metrics travel in clear."""
     options = MetricsOptions.of(layer)
+    yield from find_unencrypted(layer, "remote_write", options.remote_write)
     for index, receiver in enumerate(options.alerts):
         if receiver.mail and receiver.mail.server:
             option_path = f"layers.{layer.name}.alerts.{index}.mail.server"

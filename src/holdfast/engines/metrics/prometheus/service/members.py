@@ -6,13 +6,14 @@ TEXTFILE receives the metrics for the node exporter.
 import json
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from holdfast.core.contract.hooks.inspection import SCOPES_FILE
 from holdfast.core.contract.probes import PROBES_FILE, SEVERITY, Reading, State
+from holdfast.engines.metrics.prometheus.readings import PAUSED_JOBS
 from holdfast.host import files
 from holdfast.host.health import collect_readings
 from holdfast.host.probe_runner import load_function, run_probes
@@ -20,6 +21,8 @@ from holdfast.host.probe_runner import load_function, run_probes
 # The value of the state metric for a member whose reading is not available.
 UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
+# The applications that have metrics of their own, and those of them that Prometheus may scrape now.
+ALL_TARGETS, ACTIVE_TARGETS = "/etc/prometheus/applications.json", "/var/lib/prometheus-targets/applications.json"
 
 
 def format_metrics(member_readings: Mapping[str, Reading], is_vital: Mapping[str, bool]) -> Iterator[str]:
@@ -76,12 +79,21 @@ def list_problems(member_readings: Mapping[str, Reading]) -> list[str]:
     ]
 
 
+def select_targets(targets: list[dict[str, Any]], readings: Iterable[Reading]) -> list[dict[str, Any]]:
+    """Leave out the applications whose new series would fill the server's memory. Prometheus has no such limit."""
+    paused_jobs = {job for reading in readings for job in reading.facts.get(PAUSED_JOBS, "").split()}
+    return [target for target in targets if target["labels"]["job"] not in paused_jobs]
+
+
 def main(probes_path: str, textfile_path: str) -> None:
     """Probe once and write the metrics. Problems that are new since the last run also go to the journal."""
     probe_entries = json.loads(Path(probes_path).read_text())
     member_readings = collect_readings(probe_entries)
     is_vital = {entry["member"]: entry["vital"] for entry in probe_entries}
     files.replace(Path(textfile_path), "".join(format_metrics(member_readings, is_vital)))
+    if Path(ALL_TARGETS).exists():
+        targets = select_targets(json.loads(Path(ALL_TARGETS).read_text()), member_readings.values())
+        files.replace(Path(ACTIVE_TARGETS), json.dumps(targets))
     problems_file = Path(f"{textfile_path}.complaints")
     previous_problems = problems_file.read_text().splitlines() if problems_file.exists() else []
     for problem in list_problems(member_readings):
