@@ -35,9 +35,12 @@ def test_the_recipe_tells_a_stale_replica_from_a_current_one(tmp_path: Path) -> 
             return sql(port, f"PREPARE recipe AS {ask_replica}; EXECUTE recipe('{position}')")
 
         rig.run("install", "-d", "-m", "1777", "/dev/shm")
-        start(LEADER, "initdb --locale=C --set=synchronous_standby_names='*'")
-        sql(LEADER, "SET synchronous_commit = local; CREATE TABLE orders (id int)")
+        start(LEADER, "initdb --locale=C")
+        sql(LEADER, "CREATE TABLE orders (id int)")
         start(REPLICA, f"pg_basebackup --host=127.0.0.1 --port={LEADER} --checkpoint=fast --write-recovery-conf")
+        sql(LEADER, "ALTER SYSTEM SET synchronous_standby_names = '*'")
+        sql(LEADER, "SELECT pg_reload_conf()")
+        assert holds_within(lambda: sql(LEADER, "SELECT sync_state FROM pg_stat_replication") == "sync", 60, 0.5)
         sql(REPLICA, "SELECT pg_wal_replay_pause()")
         assert holds_within(lambda: sql(REPLICA, "SELECT pg_get_wal_replay_pause_state()") == "paused", 30, 0.5)
         # The commit is synchronous, and the replica has stored it.
