@@ -145,6 +145,17 @@ def serves_reads_after_catching_up() -> bool:
     return status_codes == [503, 200, 200, 503]
 
 
+def restores_own_configuration() -> bool:
+    Path("patroni.yml").write_text(json.dumps({"name": "a", "postgresql": {"data_dir": "."}}))
+    config = import_module("patroni.config").Config("patroni.yml", validator=None)
+    config.set_dynamic_configuration({"standby_cluster": {"host": "z"}})
+    config.save_cache()
+    # This is what pg_rewind does.
+    Path("patroni.dynamic.json").write_text("{}")
+    config.save_cache()
+    return "standby_cluster" in Path("patroni.dynamic.json").read_text()
+
+
 CHECKS: dict[str, Callable[[], bool]] = {
     "set_tcp_nodelay": sets_tcp_nodelay,
     "skip_dcs_version": uses_dcs_without_version,
@@ -152,6 +163,7 @@ CHECKS: dict[str, Callable[[], bool]] = {
     "accept_new_dcs": accepts_emptied_dcs,
     "restrict_first_election": elects_only_the_newest_replica,
     "tag_member": serves_reads_after_catching_up,
+    "keep_own_configuration": restores_own_configuration,
 }
 
 

@@ -56,6 +56,11 @@ class Ha:
     def fetch_node_status(self, member):
         self.patroni.request
 """
+CONFIG = """
+class Config:
+    def save_cache(self):
+        self._cache_needs_saving, self._cache_file, self.dynamic_configuration
+"""
 REQUEST = """
 import json, types
 class PatroniRequest(dict):
@@ -123,6 +128,7 @@ def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tu
         "lib/patroni/api.py": API.replace(old, new),
         "lib/patroni/dcs/store.py": DCS.replace(old, new),
         "lib/patroni/ha.py": HA.replace(old, new),
+        "lib/patroni/config.py": CONFIG,
         "lib/patroni/request.py": REQUEST,
         "facts.json": json.dumps({"name": "a", "data": "data", "members": {"a": "a", "b": "b"}}),
         "bin/patroni": main,

@@ -238,6 +238,24 @@ def tag_member() -> None:
     handler.get_postgresql_status = get_postgresql_status
 
 
+def keep_own_configuration() -> None:
+    """Make Patroni write its copy of the configuration again, if a rewind or a clone has replaced that file.
+
+    The file lies in the data directory, so it may come from the other site. Patroni would restore it to an empty dcs.
+    """
+    config = import_module("patroni.config").Config
+    require_method(config, "save_cache", uses=("_cache_needs_saving", "_cache_file", "dynamic_configuration"))
+    original_save = config.save_cache
+
+    def save_cache(self: Any) -> None:
+        # A file that is missing or incomplete is still being copied.
+        with suppress(OSError, ValueError):
+            self._cache_needs_saving |= json.loads(Path(self._cache_file).read_bytes()) != self.dynamic_configuration
+        original_save(self)
+
+    config.save_cache = save_cache
+
+
 # Each patch, and the consequence of running without it.
 PATCHES: dict[Callable[[], None], str] = {
     set_tcp_nodelay: "health checks and elections take 40 ms longer per request",
@@ -246,6 +264,7 @@ PATCHES: dict[Callable[[], None], str] = {
     accept_new_dcs: "Patroni may need a restart if the dcs loses all its data",
     restrict_first_election: "this member is not promoted if the dcs loses all its data",
     tag_member: "this member serves no reads as a replica, and the other members cannot tell if it is corrupt",
+    keep_own_configuration: "after a rewind from the other site, Patroni may need a restart to report no drift",
 }
 SAFETY_PATCHES = (restrict_first_election, tag_member)
 
