@@ -9,8 +9,8 @@ from holdfast.config.options.destinations import Destination, destination_files
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.monitoring import ScrapeRouteTerms
 from holdfast.core.contract.parts import Directory, File, Package, Part, Secret, escape_marks, value_mark
+from holdfast.engines.metrics.prometheus.readings import ACTIVE_TARGETS, ALL_TARGETS
 from holdfast.engines.metrics.prometheus.rules import client_tls
-from holdfast.engines.metrics.prometheus.service.members import ACTIVE_TARGETS, ALL_TARGETS
 from holdfast.engines.metrics.prometheus.spec import MetricsOptions
 
 # Applications are untrusted. Their series get this prefix, or they could raise and silence the cluster's alerts.

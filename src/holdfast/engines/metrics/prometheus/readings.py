@@ -7,6 +7,8 @@ from holdfast.core.contract.warnings import Code, by_code
 
 # The fact that names the applications' jobs which must not be scraped now.
 PAUSED_JOBS = "paused jobs"
+# The applications that have metrics of their own, and those of them that Prometheus may scrape now.
+ALL_TARGETS, ACTIVE_TARGETS = "/etc/prometheus/applications.json", "/var/lib/prometheus-targets/applications.json"
 _EXPORT_WARNINGS = {
     "behind": (Code.EXPORT_FAILING, "metrics wait for {remote_name}, which is away or too slow"),
     "refused": (Code.EXPORT_FAILING, "{remote_name} has refused metrics"),

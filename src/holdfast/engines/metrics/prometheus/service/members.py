@@ -13,7 +13,7 @@ from typing import Any
 
 from holdfast.core.contract.hooks.inspection import SCOPES_FILE
 from holdfast.core.contract.probes import PROBES_FILE, SEVERITY, Reading, State
-from holdfast.engines.metrics.prometheus.readings import PAUSED_JOBS
+from holdfast.engines.metrics.prometheus.readings import ACTIVE_TARGETS, ALL_TARGETS, PAUSED_JOBS
 from holdfast.host import files
 from holdfast.host.health import collect_readings
 from holdfast.host.probe_runner import load_function, run_probes
@@ -21,8 +21,6 @@ from holdfast.host.probe_runner import load_function, run_probes
 # The value of the state metric for a member whose reading is not available.
 UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
-# The applications that have metrics of their own, and those of them that Prometheus may scrape now.
-ALL_TARGETS, ACTIVE_TARGETS = "/etc/prometheus/applications.json", "/var/lib/prometheus-targets/applications.json"
 
 
 def format_metrics(member_readings: Mapping[str, Reading], is_vital: Mapping[str, bool]) -> Iterator[str]:
