@@ -39,6 +39,7 @@ nav:
       - Promises and limits: limits.md
       - Known issues: known-issues.md
       - Alternatives: alternatives.md
+      - If you came for…: if-you-came-for.md
       - Install: how-to/install.md
       - Tutorial: tutorial.md
       - From your folder to a live site: how-to/from-folder.md
