@@ -14,7 +14,7 @@ from statistics import median
 
 from benchmarks import page
 from benchmarks.plan import HOLDFAST, ROOT, CommandError, healthy, machines_for, publish, run, say
-from benchmarks.price import WORDPRESS, inside
+from benchmarks.price import FORM, WORDPRESS, Visitor, inside, read_admin_password
 from benchmarks.visits import NOTES, Application, Visit, ask, count_lost_and_doubled, visiting
 from holdfast.core.opening import open_design
 from holdfast.testing.lab.steps import lab_of
@@ -47,8 +47,7 @@ layers:
     command: gunicorn -w 2 wsgi, before_release: python -m django migrate,
     environment: {{DJANGO_SETTINGS_MODULE: settings}}, secrets: [SECRET_KEY]}}
 """
-WAGTAIL = Application("wagtail", (("GET", "/"), ("GET", "/admin/login/")), per_s=4)
-BLOG = Application("wordpress", (("GET", "/"), ("POST", "/wp-login.php")), per_s=3)
+WAGTAIL = Application("wagtail", (("GET", "/"), ("GET", "/admin/login/")), per_s=4, notes_path="")
 # Kept connections fail a moment after the event, and all are made again before the next one.
 AFTERMATH_S, CUT_S = 3.0, 8.0
 TIMED_REQUESTS = 600
@@ -73,6 +72,20 @@ def plain_layer(name: str) -> str:
     return f"  {name}: {{kind: app, domains: [{name}.example.org], database: database, cache: none, {options}}}\n"
 
 
+def comment_on_wordpress(folder: Path) -> Application:
+    """Return WordPress as its administrator uses it, because it refuses frequent comments of others."""
+    administrator = Visitor(VIP, "wordpress.example.org")
+    administrator.log_in(read_admin_password(folder, "wordpress"))
+    return Application(
+        "wordpress",
+        (("GET", "/"), ("POST", "/wp-comments-post.php")),
+        per_s=3,
+        notes_path="/?p=1",
+        form="comment_post_ID=1&comment=",
+        headers={"Cookie": administrator.cookie, "Content-Type": FORM},
+    )
+
+
 def summarize(
     event: str, applications: Sequence[Application], visits: Sequence[Visit], late_counts: Counter[str] | None = None
 ) -> Iterator[tuple[object, ...]]:
@@ -82,7 +95,7 @@ def summarize(
         own_visits = [visit for visit in visits if visit.application == name]
         failed = Counter(visit.method for visit in own_visits if visit.failed)
         slowest_s = max(visit.ended_s - visit.began_s for visit in own_visits)
-        damage = count_lost_and_doubled(VIP, name, visits) if application.requests == NOTES else ()
+        damage = count_lost_and_doubled(VIP, application, visits) if application.notes_path else ()
         late = "" if late_counts is None else late_counts[name]
         counts = (len(own_visits), failed["GET"], failed["POST"])
         yield event, name, *counts, f"{slowest_s:.2f}", late, ", ".join(map(str, damage))
@@ -121,6 +134,7 @@ def cut_power(folder: Path, store: Store, times: int) -> Iterator[tuple[object, 
     lab = lab_of(folder / "cluster.yaml", open_design(folder / "cluster.yaml"))
     all_visits: list[Visit] = []
     late_counts: Counter[str] = Counter()
+    gaps_s: list[float] = []
     for _ in range(times):
         leader = leader_without_address(folder, store)
         with visiting(VIP, store.applications) as visits:
@@ -133,11 +147,15 @@ def cut_power(folder: Path, store: Store, times: int) -> Iterator[tuple[object, 
         # The first visits only replace the connections that the preparation has broken.
         all_visits += (visit for visit in visits if visit.ended_s > warm_s)
         posts = [visit for visit in visits if visit.method == "POST" and visit.began_s > cut_s]
-        writes_resumed_s = min((visit.ended_s for visit in posts if not visit.failed), default=cut_s)
+        if all(visit.failed for visit in posts):
+            raise CommandError(f"no write was acknowledged within {CUT_S:g} s after the power cut of {leader}")
+        writes_resumed_s = min(visit.ended_s for visit in posts if not visit.failed)
         late_counts.update(visit.application for visit in posts if visit.failed and visit.began_s > writes_resumed_s)
-        say(f"  {leader}: a write was acknowledged {writes_resumed_s - cut_s:.2f} s after the cut")
+        gaps_s.append(writes_resumed_s - cut_s)
+        say(f"  {leader}: a write was acknowledged {gaps_s[-1]:.2f} s after the cut")
     healthy(folder)
-    yield from summarize(f"{times} power cuts of {store.component}", store.applications, all_visits, late_counts)
+    event = f"{times} power cuts of {store.component}, writes after {median(gaps_s):.2f} s"
+    yield from summarize(event, store.applications, all_visits, late_counts)
 
 
 def patch(folder: Path, applications: Sequence[Application]) -> Iterator[tuple[object, ...]]:
@@ -171,10 +189,7 @@ def section(chosen: Sequence[str], times: int, *, has_pooling: bool) -> str:
     """Make a lab, and return the section of the page."""
     names = ("django", "node", *(("django-pooled", "node-pooled") if has_pooling else ()))
     postgres = Store("database", "postgres", "leader", (*map(Application, names), WAGTAIL))
-    maria, cache = (
-        Store("maria", "maria", "writer", (BLOG,)),
-        Store("cache.wagtail", "cache.wagtail", "primary", (WAGTAIL,)),
-    )
+    cache = Store("cache.wagtail", "cache.wagtail", "primary", (WAGTAIL,))
     say("a lab of three machines, and the applications on it (some minutes)")
     rows: list[tuple[object, ...]] = []
     sentences: list[str] = []
@@ -187,6 +202,7 @@ def section(chosen: Sequence[str], times: int, *, has_pooling: bool) -> str:
     with machines_for(SPEC + "".join(map(plain_layer, names)), WORDPRESS, ROOT / "tests/data/plain") as folder:
         run([*HOLDFAST, "apply", "--yes"], folder)
         healthy(folder)
+        maria = Store("maria", "maria", "writer", (comment_on_wordpress(folder),))
         if "price" in chosen and has_pooling:
             sentences += (compare_times("django"), compare_times("node"))
             say("\n".join(sentences))
@@ -195,10 +211,11 @@ def section(chosen: Sequence[str], times: int, *, has_pooling: bool) -> str:
         for store in (postgres, maria) if "cuts" in chosen else ():
             add_rows(cut_power(folder, store, times))
         if "patch" in chosen:
-            add_rows(patch(folder, (*postgres.applications, BLOG)))
+            add_rows(patch(folder, (*postgres.applications, *maria.applications)))
     method = (
         "`python -m benchmarks.ordinary`: three lab machines. Neither visitors nor applications retry.\n"
-        "Django keeps its connections, Node has a `pg` pool, and Wagtail has its sessions in the cache.\n"
+        "Django keeps its connections, Node has a `pg` pool, Wagtail has its sessions in the cache, and\n"
+        "WordPress saves comments.\n"
         "A power cut hits a leader without the floating address. *Late*: it failed although it began after\n"
         "the new leader had acknowledged a write."
     )

@@ -50,6 +50,7 @@ WORDPRESS = ROOT / "examples/wordpress/site"
 THREE = "three.yaml"
 IDLE_S, WARM_S, BUSY_S, ROUNDS = 20, 3, 6, 3
 UPLOAD_BYTES, SHOWN_UNITS = 100_000, 4
+FORM = "application/x-www-form-urlencoded"
 
 
 class Visitor:
@@ -62,11 +63,20 @@ class Visitor:
         self.connection = HTTPSConnection(address, context=context, timeout=30)
         self._name, self._cookies = name, SimpleCookie()
 
+    @property
+    def cookie(self) -> str:
+        """The header with all cookies."""
+        return "; ".join(f"{name}={each.value}" for name, each in self._cookies.items())
+
+    def log_in(self, password: str) -> None:
+        """Log in as WordPress's administrator."""
+        self.ask("/wp-login.php", urlencode({"log": "admin", "pwd": password}).encode(), 302, Content_Type=FORM)
+
     def ask(self, path: str, body: bytes | None = None, status: int = 200, **headers: str) -> bytes:
         """Return the body of an answer. Raises CommandError for another status."""
         named = {name.replace("_", "-"): text for name, text in headers.items()} | {"Host": self._name}
         if self._cookies:
-            named["Cookie"] = "; ".join(f"{name}={each.value}" for name, each in self._cookies.items())
+            named["Cookie"] = self.cookie
         self.connection.request("POST" if body else "GET", path, body, named)
         answer = self.connection.getresponse()
         text = answer.read()
@@ -83,8 +93,7 @@ class Site:
     def __init__(self, address: str, password: str) -> None:
         self._reader, self._editor = Visitor(address, "blog.example.org"), Visitor(address, "blog.example.org")
         self._customer = Visitor(address, "shop.example.org")
-        login = urlencode({"log": "admin", "pwd": password}).encode()
-        self._editor.ask("/wp-login.php", login, 302, Content_Type="application/x-www-form-urlencoded")
+        self._editor.log_in(password)
         self._nonce = self._editor.ask("/wp-admin/admin-ajax.php?action=rest-nonce").decode()
 
     def reconnect(self) -> None:
@@ -174,6 +183,12 @@ def inside(folder: Path, host: str, script: str, stdin: bytes = b"") -> bytes:
     return done.stdout
 
 
+def read_admin_password(folder: Path, application: str) -> str:
+    """Return the password of a WordPress's administrator."""
+    variables = inside(folder, "a", f"cat /etc/holdfast/app-{application}.env").decode()
+    return str(re.findall(r'ADMIN_PASSWORD="?(\w+)', variables)[0])
+
+
 def set_up(folder: Path, applications: tuple[str, ...] = ("blog", "shop")) -> None:
     """Make the cluster, and give the plain server the same releases."""
     (folder / THREE).write_text((folder / "cluster.yaml").read_text().replace(FOURTH, ""))
@@ -187,10 +202,9 @@ def set_up(folder: Path, applications: tuple[str, ...] = ("blog", "shop")) -> No
 def measure(folder: Path) -> str:
     """Return the section of the page."""
     healthy(folder, ("env", f"HOLDFAST_FILE={THREE}", *HOLDFAST))
-    password = re.findall(r'ADMIN_PASSWORD="?(\w+)', inside(folder, "a", "cat /etc/holdfast/app-blog.env").decode())
     sides = (
         Side(Site(PLAIN, "plain"), lambda: Meter(folder, ["plain"])),
-        Side(Site(VIP, password[0]), lambda: Meter(folder, "abc")),
+        Side(Site(VIP, read_admin_password(folder, "blog")), lambda: Meter(folder, "abc")),
     )
     meters = [side.meter() for side in sides]
     time.sleep(IDLE_S)

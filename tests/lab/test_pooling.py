@@ -60,7 +60,8 @@ def print_evidence(site: LabCluster, visits: list[Visit]) -> None:
 
 @contextmanager
 def unnoticed(site: LabCluster, measured: Measured, slowest_s: float = SLOWEST_S) -> Iterator[None]:
-    with visiting(site.vip, (Application(DJANGO), Application(NODE))) as visits:
+    applications = (Application(DJANGO), Application(NODE))
+    with visiting(site.vip, applications) as visits:
         time.sleep(1)
         yield
         time.sleep(2)
@@ -69,7 +70,7 @@ def unnoticed(site: LabCluster, measured: Measured, slowest_s: float = SLOWEST_S
     if noticed := [visit for visit in visits if visit.failed or visit.ended_s - visit.began_s > slowest_s]:
         print_evidence(site, noticed)
     assert [visit for visit in visits if visit.failed] == []
-    assert [count_lost_and_doubled(site.vip, name, visits) for name in (DJANGO, NODE)] == [(0, 0), (0, 0)]
+    assert [count_lost_and_doubled(site.vip, each, visits) for each in applications] == [(0, 0), (0, 0)]
     with measured.in_time():
         assert longest_s <= slowest_s
 
