@@ -7,15 +7,20 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
+from unittest.mock import AsyncMock
 
 import pytest
 
+from holdfast.core.apply import converge
 from holdfast.core.context import RunContext
 from holdfast.core.contract.hooks.history import History, Transfer
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import Effect, Part, Step, key_of
 from holdfast.core.contract.probes import Output
 from holdfast.core.design.layout import Layout, layout_of
 from holdfast.core.errors import RunError
 from holdfast.core.fleet import Fleet
+from holdfast.core.host_changes import membership
 from holdfast.core.host_changes.phases import describe_transition, plan_phases, transition_obstacles
 from holdfast.core.host_changes.transfer_plan import layout_during_transfers
 from holdfast.core.host_changes.transfers import (
@@ -28,6 +33,7 @@ from holdfast.core.host_changes.transfers import (
     seed,
 )
 from holdfast.core.host_changes.transition import Transition
+from holdfast.core.plan.plan import Change
 from holdfast.core.service.transfer import abandon_seeding, begin_seeding, receive_files
 from holdfast.host import records
 from holdfast.host.errors import HostError
@@ -229,3 +235,29 @@ def test_a_move_notices_a_backup_that_stays_behind(
     monkeypatch.setattr("holdfast.core.host_changes.transfers.HistoryStore", local)
     ctx = replace(context([], "acd"), fleet=Fleet(dict.fromkeys(hosts, LocalWire()), {}))
     assert asyncio.run(catch_up(ctx, [Transfer("pgbackrest", "b", "d")])) is lacks
+
+
+@pytest.mark.slow
+def test_a_new_host_accepts_backups_of_files_before_its_database_joins(monkeypatch: pytest.MonkeyPatch) -> None:
+    layers = "app: {source: shop, command: shop, files: [up]}, up: {kind: files}, database: {}, backup: {}"
+    phase, applied = way("abc", "ade", layers=layers)[0], list[tuple[Member, Part]]()
+
+    async def list_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, list[Change]]:
+        return {
+            member: [Change(member, key_of(part), "+", Effect.NONE, "") for part in ctx.design.parts[member]]
+            for member in phase.joining.intersection(members)
+        }
+
+    async def act_on_hosts(_ctx: RunContext, parts: dict[Member, list[Part]]) -> None:
+        applied.extend((member, part) for member in parts for part in parts[member])
+
+    monkeypatch.setattr(converge, "fetch_current_changes", list_changes)
+    monkeypatch.setattr(converge, "apply_component", AsyncMock())
+    monkeypatch.setattr(membership, "act_on_hosts", act_on_hosts)
+    monkeypatch.setattr(membership, "wait_for", AsyncMock(side_effect=InterruptedError))
+    with pytest.raises(InterruptedError):
+        asyncio.run(membership.join(replace(context([], "abcde"), design=phase.after), phase))
+    serving = {member.host for member, part in applied if key_of(part) == "unit:restic-door.socket"}
+    assert serving == {transfer.target for transfer in phase.transfers} != set()
+    # Without the shared folder, they would restore into its empty mount point.
+    assert not any(isinstance(part, Step) for _, part in applied)

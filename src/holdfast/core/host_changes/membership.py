@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from dataclasses import replace
 
+from holdfast.common.text import unique
 from holdfast.core.apply import converge, removal
 from holdfast.core.apply.acting import act_on_hosts
 from holdfast.core.apply.drain import drain_member, local_services_drained, undrained_after_failure
@@ -22,6 +23,7 @@ from holdfast.core.design.design import Design
 from holdfast.core.design.layout import data_folders_of
 from holdfast.core.fleet import Fleet
 from holdfast.core.host_changes.phases import MIN_QUORUM_GROUP, Phase
+from holdfast.core.host_changes.transfers import list_histories
 from holdfast.core.plan.plan import Change
 from holdfast.features.sites.switch import is_standby_site
 
@@ -37,9 +39,17 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     start_order = [name for stage in design.stages for name in stage]
     await converge.apply_system_components(ctx)
     running_members = tuple(member for member in ctx.reachable_members(*start_order) if member not in phase.joining)
-    await _announce_new_members(ctx, running_members, phase.regrouped_components)
     # If backups, logs or metrics move to other hosts, set up those hosts first. The former hosts no longer receive
-    # data, so this cannot wait until a database has joined, which may take hours.
+    # data, so this cannot wait until a database has joined, which may take hours. A layer's further components only
+    # get their units now, because their steps may need a shared folder that has yet to join.
+    keepers = [
+        member
+        for transfer in phase.transfers
+        for member, _ in list_histories(ctx, transfer.component, transfer.target)
+        if member.component != transfer.component
+    ]
+    growing_components = (*phase.regrouped_components, *(member.component for member in keepers))
+    await _announce_new_members(ctx, unique((*running_members, *keepers)), growing_components)
     for name in dict.fromkeys(transfer.component for transfer in phase.transfers):
         await converge.apply_component(ctx, name)
     prerequisites = {
@@ -58,7 +68,7 @@ async def join(ctx: RunContext, phase: Phase) -> None:
 
 
 async def _announce_new_members(
-    ctx: RunContext, members: tuple[Member, ...], regrouped_components: tuple[str, ...]
+    ctx: RunContext, members: tuple[Member, ...], growing_components: tuple[str, ...]
 ) -> None:
     """Tell the running ``members`` about the new ones, so that peers admit them and routers find them.
 
@@ -70,7 +80,7 @@ async def _announce_new_members(
     for host in ctx.fleet.wires:
         parts = {}
         for member in (member for member in changes if member.host == host):
-            is_growing = member.component in regrouped_components
+            is_growing = member.component in growing_components
             parts[member] = non_interrupting_parts(ctx.design, member, changes[member], is_growing)
         await act_on_hosts(ctx, parts)
 

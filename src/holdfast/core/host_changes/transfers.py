@@ -96,7 +96,7 @@ async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfer
         hosts_with_history = new_keepers.union(repositories)
         reachable_keepers = ctx.fleet.wires.keys() & history_hosts(final_layout, component)
         for host in sorted(reachable_keepers - hosts_with_history):
-            for _, history in _list_histories(ctx, component, host):
+            for _, history in list_histories(ctx, component, host):
                 store = HistoryStore(host, ctx.fleet.wires[host], history)
                 if moved_to := (await store.ask("abandon", patterns=history.files)).get("moved_to"):
                     ctx.report(f"{host} starts with an empty history. Its partial copy was moved to {moved_to}")
@@ -110,7 +110,7 @@ def report_dead_targets(ctx: RunContext, start_layout: Layout, transfers: Sequen
     lacks_backups = False
     for transfer in start_layout.transfers:
         if transfer not in transfers and transfer.source in history_hosts(layout_of(ctx.design), transfer.component):
-            for _, history in _list_histories(ctx, transfer.component, transfer.source):
+            for _, history in list_histories(ctx, transfer.component, transfer.source):
                 lacks_backups |= _report_gap(ctx, history, transfer.source, dead_host=transfer.target)
     return lacks_backups
 
@@ -129,7 +129,7 @@ async def has_lost_copy(ctx: RunContext, transfer: Transfer) -> bool:
         return False
     hosts_with_files = {
         host
-        for _, history in _list_histories(ctx, transfer.component, transfer.target)
+        for _, history in list_histories(ctx, transfer.component, transfer.target)
         for host in (transfer.source, transfer.target)
         if await HistoryStore(host, ctx.fleet.wires[host], history).list_files(history.files)
     }
@@ -140,7 +140,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
     """Give new keepers a copy of the history, before their engines start. Raises RunError."""
     store_pairs = []
     for transfer in transfers:
-        for member, history in _list_histories(ctx, transfer.component, transfer.target):
+        for member, history in list_histories(ctx, transfer.component, transfer.target):
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
             await act_on_hosts(ctx, {member: users})
             source, target = (
@@ -201,7 +201,7 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> bool:
         new_keepers = {other.target for other in transfers if other.component == transfer.component}
         donors = ctx.fleet.wires.keys() & set(final_keepers) - new_keepers - {transfer.source}
         keeper = transfer.target if is_forward else next(iter(final_keepers), "")
-        for _, history in _list_histories(ctx, transfer.component, keeper):
+        for _, history in list_histories(ctx, transfer.component, keeper):
             target = HistoryStore(transfer.target, ctx.fleet.wires[transfer.target], history)
             await target.ask("end")
             if transfer.source not in ctx.fleet.wires:
@@ -327,7 +327,7 @@ async def _copy(
             raise RunError(f"{source.host}: {failures[0]}") from failures[0]
 
 
-def _list_histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
+def list_histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
     """Yield (member, history) for each history that the component's layer has on ``host``."""
     for member in ctx.design.members_on(host):
         context, membership = ctx.design.contexts[member], ctx.design.components[member.component].membership
