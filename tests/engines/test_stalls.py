@@ -112,6 +112,12 @@ def test_a_queue_of_files_may_grow_or_move_within_its_bounds() -> None:
     assert failure_time_s(Progress(0, 500 + step % 5, "files") for step in range(1000))
 
 
+@pytest.mark.parametrize("stuck_uploads_per_s", [0, 1])
+def test_uploads_do_not_keep_a_stuck_heal_going(stuck_uploads_per_s: int) -> None:
+    samples = (Progress(50 * MB * step, 3 + 10 * step * stuck_uploads_per_s, "files") for step in range(1000))
+    assert failure_time_s(samples, is_copying=True) == COPY_STALL_S + 10
+
+
 def test_a_full_copy_may_pause_for_longer_but_not_for_ever() -> None:
     assert failure_time_s([Progress(MB)] * 1000, is_copying=True) == COPY_STALL_S + 10
 

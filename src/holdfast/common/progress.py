@@ -12,8 +12,8 @@ MIN_BYTES_PER_S = 200_000
 # a crash loop would count as progress for ever.
 MAX_COUNTER_RESETS = 5
 # A queue of files makes progress if its length changes by this much. Growth counts too, because copying a directory
-# adds the directory's entries to the queue.
-MIN_QUEUE_CHANGE = 100
+# adds the directory's entries to the queue. It must be faster than the uploads that pile up in a stuck one.
+MIN_QUEUE_CHANGE, MIN_QUEUE_GROWTH_PER_S = 100, 3.0
 # Rates are averages over `RATE_WINDOW_S`. They are shown once there are samples for `MIN_RATE_WINDOW_S`.
 RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
 # How long a full copy may go without progress. It can pause for long, for example during a checkpoint on its source.
@@ -45,7 +45,7 @@ class ProgressMeter:
         self._baseline: tuple[float, int] | None = None
         # The lowest and highest remaining amounts so far; -1 until one is known.
         self._min_remaining = self._max_remaining = -1
-        self._baseline_queue_length: int | None = None
+        self._queue_baseline: tuple[float, int] | None = None
         self._counter_resets = 0
 
     def record_sample(self, progress: Progress, now_s: float) -> bool:
@@ -56,12 +56,10 @@ class ProgressMeter:
         has_done_more = progress.done_bytes is not None and self._has_done_more(progress.done_bytes, now_s)
         if progress.remaining is None:
             return has_done_more
-        has_less_remaining = self._has_less_remaining(progress.remaining)
-        if not progress.unit:
-            # The remaining bytes are known, so they alone decide. ``done_bytes`` would mislead, because it also rises
-            # on a replica that falls ever further behind.
-            return has_less_remaining
-        return self._has_queue_moved(progress.remaining) or has_done_more or has_less_remaining
+        # What remains is known, so it alone decides. ``done_bytes`` would mislead, because it also rises on a replica
+        # that falls ever further behind, and with every upload.
+        has_queue_moved = bool(progress.unit) and self._has_queue_moved(progress.remaining, now_s)
+        return self._has_less_remaining(progress.remaining) or has_queue_moved
 
     def format_pace(self) -> str:
         """Format the recent rate, the remaining amount and the remaining time, omitting any that are unknown."""
@@ -107,13 +105,13 @@ class ProgressMeter:
         earlier_amounts = [sample.remaining for _, sample in self._samples if sample.remaining is not None][:-1]
         return is_new_minimum and remaining < min(earlier_amounts, default=0)
 
-    def _has_queue_moved(self, queue_length: int) -> bool:
-        if self._baseline_queue_length is None:
-            self._baseline_queue_length = queue_length
-        has_moved = abs(queue_length - self._baseline_queue_length) >= MIN_QUEUE_CHANGE
-        if has_moved:
-            self._baseline_queue_length = queue_length
-        return has_moved
+    def _has_queue_moved(self, queue_length: int, now_s: float) -> bool:
+        baseline_s, baseline_length = self._queue_baseline = self._queue_baseline or (now_s, queue_length)
+        growth = queue_length - baseline_length
+        if abs(growth) < MIN_QUEUE_CHANGE:
+            return False
+        self._queue_baseline = now_s, queue_length
+        return growth < 0 or growth >= MIN_QUEUE_GROWTH_PER_S * (now_s - baseline_s)
 
 
 class GateClock:
