@@ -38,6 +38,7 @@ from holdfast.features.survivor.recovery import (
 from holdfast.host import peers
 from holdfast.ssh.connection import LoginError, WireError
 from holdfast.state.vault import Vault
+from tests.support.cli import Desk
 from tests.support.cluster_files import build_design
 
 PLAIN = "name: shop\nhosts: {a: 10.0.0.11, b: 10.0.0.12, c: 10.0.0.13}\nlayers: {database: {}}\n"
@@ -214,3 +215,23 @@ def test_only_a_host_that_is_silent_in_both_checks_is_given_up() -> None:
         look_for_live_hosts(Output(127, stderr="python3: not found"), silence)
     with pytest.raises(RunError, match="cannot tell whether b is alive: SSH refuses the key"):
         look_for_live_hosts(no_ports, LoginError("SSH refuses the key"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("version", "is_asked_first"), [("1.0.0", True), ("1.1.0", False)])
+def test_the_programs_of_an_early_version_are_not_replaced_unasked(
+    version: str,
+    is_asked_first: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    (tmp_path / "cluster.yaml").write_text(PLAIN)
+    write_layout(tmp_path / ".holdfast", layout_of(build_design(PLAIN)))
+    desk, assess_losses = Desk(tmp_path, monkeypatch, capsys, down={"b", "c"}), AsyncMock(return_value=[])
+    desk.machines["a"].ledger.pop("format", None)
+    desk.machines["a"].ledger |= {"version": version, "units": {"patroni.service": {"member": "postgres@a"}}}
+    monkeypatch.setattr("holdfast.features.survivor.steps.assess_losses", assess_losses)
+    exit_code, _, said = desk.holdfast("restore", "--survivor", "a", answer="n")
+    assert exit_code
+    assert ("before version 1.1" in said, assess_losses.called) == (is_asked_first, not is_asked_first)

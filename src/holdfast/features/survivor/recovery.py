@@ -29,11 +29,13 @@ from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
 from holdfast.core.design.design import Design
 from holdfast.core.design.layout import Layout, layout_of
 from holdfast.core.errors import RunError
+from holdfast.core.fleet import inspect_hosts
 from holdfast.core.host_changes import membership
 from holdfast.core.host_changes.phases import Phase, plan_phases
 from holdfast.core.host_changes.transition import write_layout
 from holdfast.ssh.connection import LoginError, WireError
 from holdfast.state import copies
+from holdfast.state.formats import needs_pause
 from holdfast.state.history import record_run
 
 ASSESS_TIMEOUT_S = 3600.0
@@ -94,6 +96,13 @@ def refuse_missing_copies(design: Design, phase: Phase) -> None:
                 f"{member.host} has no complete copy of layer {phase.after.contexts[member].layer.name}; nothing was "
                 "changed. Bring back a host that has one, or restore the backups (docs/how-to/backups.md)"
             )
+
+
+async def has_early_version(cluster: Cluster) -> bool:
+    """Return whether a host that answers was set up before version 1.1. Raises UnreachableError."""
+    async with cluster.require_fleet() as fleet:
+        host_states, _ = await inspect_hosts(cluster.design, fleet, {}, only_members=frozenset())
+    return any(needs_pause(host_state.ledger) for host_state in host_states.values())
 
 
 async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:

@@ -28,6 +28,7 @@ from holdfast.features.survivor.recovery import (
     detach,
     format_command,
     give_up_lost_hosts,
+    has_early_version,
     make_departure_phase,
 )
 from holdfast.host import files
@@ -97,9 +98,13 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     phase = make_departure_phase(layout, make_design(survivor_spec))
     lost_hosts = ", ".join(host.name for host in phase.released)
     if not layout.survivor:
+        alone = cluster_of(file, cluster.design, without=[host.name for host in spec.hosts if host.name != survivor])
+        if asyncio.run(has_early_version(alone)):
+            say(f"{survivor} was set up before version 1.1. Comparing it with the backups replaces its programs.")
+            say("If you stop after that, its backups of files and its patching fail until the next apply.")
+            confirm(f"Replace Holdfast's programs on {survivor}?", yes)
         say(f"checking that {lost_hosts} do not answer, and comparing {survivor} with the backups")
-        other_hosts = [host.name for host in spec.hosts if host.name != survivor]
-        losses = asyncio.run(assess_losses(cluster_of(file, cluster.design, without=other_hosts), phase))
+        losses = asyncio.run(assess_losses(alone, phase))
         diff = unified_diff(old_text.splitlines(), new_text.splitlines(), str(file), str(file), n=0, lineterm="")
         for line in (*diff, "", *losses, *_describe_consequences(cluster, phase)):
             say(line)
