@@ -204,10 +204,9 @@ def test_a_power_cut_that_outlasts_the_promise_loses_nothing(database: Database,
 
 def test_the_leader_and_its_standby_die_at_once_and_nothing_is_lost(database: Database, measured: Measured) -> None:
     """The standby is back at once. The leader's host stays off for longer than the promised time."""
-    waits = SETUPS[database.engine].waits_for_all
-    record = played(database.cluster, measured, "leader-and-standby", expect=BROKEN if waits else 0)
+    record = played(database.cluster, measured, "leader-and-standby", expect=0)
     note(measured, record)
-    assert missed(record) == ([LATE] if waits else [])
+    assert missed(record) == []
 
 
 @only("postgres", reason="it mends a race in PostgreSQL's promotion; members of Galera are not promoted")

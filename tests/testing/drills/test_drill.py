@@ -15,11 +15,13 @@ from holdfast.core.status.status import derive_status
 from holdfast.testing.drills import drill
 from holdfast.testing.drills.clients.endpoints import Application
 from holdfast.testing.drills.environment import Environment
+from holdfast.testing.drills.faults.catalogue import scenarios
 from holdfast.testing.drills.faults.injector import Injector
-from holdfast.testing.drills.judgement import build_record
+from holdfast.testing.drills.judgement import build_record, is_time_promised
 from holdfast.testing.drills.monitoring import monitor
 from holdfast.testing.drills.record import DrillRecord
 from holdfast.testing.drills.scenario import PlannedFault, Scenario
+from tests.support.cluster_files import build_design, cluster_file
 from tests.support.fake_monitoring import Machines
 from tests.support.fake_site import Site
 
@@ -101,3 +103,9 @@ def test_probes_that_time_out_before_a_fault_do_not_end_the_drill(
 
     monkeypatch.setattr(monitor.Monitor, "extend_probe_pause", extend_probe_pause)
     assert [each.hosts for each in record(tmp_path, monkeypatch, at_s).faults] == [("a",)]
+
+
+@pytest.mark.parametrize(("engine", "untimed"), [("postgres", []), ("galera", ["leader-and-standby"])])
+def test_no_time_is_promised_where_an_engine_is_right_to_wait(engine: str, untimed: list[str]) -> None:
+    design = build_design(cluster_file(f"database: {{engine: {engine}}}"))
+    assert [each.name for each in scenarios(design) if not is_time_promised(each, design)] == untimed

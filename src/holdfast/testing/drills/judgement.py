@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from holdfast.common.verdict import Verdict
+from holdfast.core.contract.hooks.guarantees import Feature
 from holdfast.core.design.design import Design
 from holdfast.testing.drills.check.bank import check_bank
 from holdfast.testing.drills.check.cache import check_cache
@@ -18,6 +19,7 @@ from holdfast.testing.drills.check.values import LedgerHistory
 from holdfast.testing.drills.check.verdict import overall_verdict
 from holdfast.testing.drills.check.writes import check_ledger
 from holdfast.testing.drills.drill import READ_PATHS, WRITE_PATHS
+from holdfast.testing.drills.faults.catalogue import default_component
 from holdfast.testing.drills.history import History, Outcome, RequestKind, qualify_path, without_application
 from holdfast.testing.drills.maintenance import MaintenanceResult
 from holdfast.testing.drills.raw_data import DrillRun
@@ -84,7 +86,7 @@ def _judge_promises(
     writes_from_s = drill.healed_s if scenario.must_refuse_writes else None
     if 0 < scenario.max_pause_s < limits.rto_s:
         yield from judge_recovery_time(paths, scenario.max_pause_s, writes_from_s, BUSY_COMPUTER_FACTOR)
-    else:
+    elif is_time_promised(scenario, design):
         yield from judge_recovery_time(paths, limits.rto_s, writes_from_s)
     if scenario.max_pause_s:
         yield from judge_failed_requests(drill.loads.histories)
@@ -100,6 +102,14 @@ def _judge_promises(
     yield from judge_maintenance(scenario, drill.maintenance)
     yield from judge_completion(drill.stop_reason)
     yield judge_self_healing(drill)
+
+
+def is_time_promised(scenario: Scenario, design: Design) -> bool:
+    """Return False if two members fail at once (code I1), and the database is right to wait for them."""
+    name = default_component(design, "sql") if "I1" in scenario.codes else ""
+    if not name or not (get_guarantees := design.components[name].rules.guarantees):
+        return True
+    return Feature.DOUBLE_FAILOVER not in get_guarantees(design.spec, design.context_of(name).layer).missing_features
 
 
 def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:

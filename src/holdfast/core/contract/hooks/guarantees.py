@@ -15,6 +15,7 @@ class Feature(Enum):
     LARGE_CHANGES = "a very large change blocks only its own session"
     EXACT_RESTORE = "point-in-time recovery is exact to the microsecond"
     MIGRATION_GUARD = "a migration that blocks customers is aborted"
+    DOUBLE_FAILOVER = "writes resume if the leader's host dies while another member crashes"
     STANDBY_REWIND = "a lost site can return as the standby without a full copy"
     COUNTED_LOSS = "`site switch --lost` counts the lost transactions"
 

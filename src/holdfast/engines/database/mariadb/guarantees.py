@@ -13,6 +13,7 @@ LIMITATIONS = {
     Feature.EXACT_RESTORE: "MariaDB's restore target has a precision of one second. Transactions that began in that "
     "second are not restored.",
     Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
+    Feature.DOUBLE_FAILOVER: "Without a majority, MariaDB waits for that host, which may have newer data.",
     Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a full dump, and needs a new one after a "
     "restore or the loss of a site. For a large database that takes hours, during which the standby "
     "cannot take over.",

@@ -102,11 +102,12 @@ def _resolve_fault_name(reference: str, design: Design, faults: Mapping[str, Fau
     kind, colon, action = reference.partition(":")
     if not colon:
         return reference
-    component = _find_vip_component(design) if kind == "vip" else _default_component(design, kind)
+    component = _find_vip_component(design) if kind == "vip" else default_component(design, kind)
     return member_fault_name(design, component, action) if component else ""
 
 
-def _default_component(design: Design, kind: str) -> str:
+def default_component(design: Design, kind: str) -> str:
+    """Return the component that a drill's clients use for a kind of service, or ""."""
     components = (member.component for member in members_offering(design, kind))
     return next((component for component in components if not is_additional_layer(design, component)), "")
 

@@ -337,6 +337,7 @@ SCENARIOS = (
         "cut the leader's power and kill its synchronous standby at the same moment",
         (PlannedFault("machine-power-off", "leader"), PlannedFault("sql:kill", "sync_standby")),
         codes=("I1",),
+        promise="nothing acknowledged is lost; unless the engine must wait, writes are back within the promised time",
         is_in_fast_suite=True,
     ),
     Scenario(
