@@ -15,7 +15,7 @@ from holdfast.core.contract.probes import State
 from holdfast.core.contract.warnings import Code
 from holdfast.engines.backup import status
 from holdfast.engines.backup.pgbackrest.readings import read_backup
-from holdfast.engines.backup.pgbackrest.service import backups
+from holdfast.engines.backup.pgbackrest.service import backups, engine, flags, restore_test
 from holdfast.engines.backup.restic.readings import read_files
 from holdfast.engines.backup.restic.service import backups as file_backups
 from holdfast.engines.backup.restic.service.progress import BackupProgress as FilesProgress
@@ -373,3 +373,39 @@ def test_before_a_restore_the_writer_archives_what_the_archiver_may_lack(
     for thorough in (False, True):
         archive.list_repositories(mariadb, archive_first=thorough)
     assert mariadb.uploads == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("results", "is_reported"),
+    [
+        ({"OLD.failed": -1, "NEW.passed": 60}, False),
+        ({"OLD.passed": -1}, True),
+        ({"NEW.passed": 60, "NEW.failed": 90}, True),
+        ({}, True),
+    ],
+)
+def test_postgres_forgets_a_failed_restore_test_once_any_host_passes_a_later_one(
+    results: dict[str, int], is_reported: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config, record = tmp_path / "config", tmp_path / "tests"
+    config.write_text("[global]\nrepo1-host=b\nrepo2-host=c\n")
+    records.write(record, {"db": {"b": RestoreTest(time.time() - HOUR_S, "no room")}})
+    listings = {1: {name: time.time() + after_s for name, after_s in results.items()}, 2: {"X.passed": 9e9}}
+    monkeypatch.setattr(restore_test, "DATABASE_CONFIG", config)
+    for module in (restore_test, engine):
+        monkeypatch.setattr(module, "RESTORE_TESTS_FILE", record)
+    monkeypatch.setattr(flags, "has_repo_put", lambda: True)
+    monkeypatch.setattr(flags, "list_folders", lambda _config, _stanza, number, _folders: listings[number])
+    restore_test.forget_superseded_tests()
+    found = read_backup({"now": time.time(), "tests": json.loads(record.read_text())}, {})
+    assert ("failed its restore test" in found.reason) == is_reported
+
+
+def test_a_failure_under_a_wrong_clock_postpones_no_backup() -> None:
+    def due_after_failure(at: float) -> list[str]:
+        run = BackupRun(started_at=at, errors={"b": "failed"})
+        return archive.due_repositories(
+            NOON, "02:30", ArchiveProgress(last_run=run, repositories={"b": RepositoryState()})
+        )
+
+    assert (due_after_failure(NOON), due_after_failure(NOON + 400 * DAY_S)) == ([], ["b"])

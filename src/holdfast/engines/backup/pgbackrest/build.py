@@ -252,21 +252,14 @@ def _build_units(context: Context, user: str) -> Iterable[Part]:
         path_unit = render(__package__, "refill.path.j2", missed=MISSED_FOLDER)
         yield File(f"/etc/systemd/system/{REFILL_UNIT}", refill)
         yield from running_unit(REFILL_PATH, path_unit)
+    command, gate = f"{PROGRAM} upkeep", _in_charge_marker(context)
     if served_repositories:
-        schedule = BackupOptions.of(context.layer).schedule
-        upkeep = render(
-            __package__,
-            "upkeep.service.j2",
-            user=user,
-            program=PROGRAM,
-            schedule=schedule,
-            gate=_in_charge_marker(context),
-            term=TERM_FILE,
-        )
-        timer = render(__package__, "upkeep.timer.j2")
+        command += f" {BackupOptions.of(context.layer).schedule}" + (f" {TERM_FILE}" if gate else "")
         yield Directory(STATE_FOLDER, group=user, mode=0o750)
-        yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", upkeep)
-        yield from running_unit(UPKEEP_TIMER, timer)
+    upkeep = render(__package__, "upkeep.service.j2", user=user, command=command, gate=gate)
+    yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", upkeep)
+    timer = render(__package__, "upkeep.timer.j2", interval_s=60 if served_repositories else 300)
+    yield from running_unit(UPKEEP_TIMER, timer)
 
 
 def data_folders(context: Context) -> tuple[str, ...]:

@@ -13,7 +13,7 @@ pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part
                                   table, named by the WORDs, into the running server
 pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
 pgbackrest-tool run               make a full backup now, in every repository that this host serves
-pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup
+pgbackrest-tool upkeep [HH:MM]    forget outdated restore tests; make a backup if the daily one (HH:MM UTC) is due
 pgbackrest-tool refill            resend the WAL that repositories have missed, until all have caught up
 pgbackrest-tool sftp N            pass the SFTP session on stdin and stdout on to repository N, and keep it busy
 pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; with --try, a
@@ -34,7 +34,7 @@ from holdfast.host.restored_copies import OutdatedError
 from .backups import back_up_now, run_due_backups
 from .engine import CONFIG_FOLDER, REPOSITORY_CONFIG, repository_options
 from .listing import list_repositories
-from .restore_test import UNIT, last_test_results, run_restore_tests
+from .restore_test import UNIT, forget_superseded_tests, last_test_results, run_restore_tests
 from .restored_copy import open_copy, partial_restore, print_dump, read_copy_settings
 from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
 from .sftp import forward_session
@@ -66,7 +66,7 @@ def parse_arguments() -> argparse.Namespace:
     verbs = {verb: subparsers.add_parser(verb) for verb in (*ROOT_VERBS, *OWNER_VERBS)}
     verbs["list"].add_argument("--try", action="store_true", dest="thorough")
     verbs["sftp"].add_argument("repo", type=int)
-    verbs["upkeep"].add_argument("schedule")
+    verbs["upkeep"].add_argument("schedule", nargs="?")
     verbs["upkeep"].add_argument("term", nargs="?", default="", help="the file that is modified at each site switch")
     for verb in ("restore", "has-backup", "archive-end", "timelines"):
         verbs[verb].add_argument("data")
@@ -140,7 +140,9 @@ def main() -> None:
         elif arguments.verb == "run":
             back_up_now()
         elif arguments.verb == "upkeep":
-            run_due_backups(arguments.schedule, arguments.term)
+            if arguments.schedule:
+                run_due_backups(arguments.schedule, arguments.term)
+            forget_superseded_tests()
         else:
             print(records.to_json(list_repositories(arguments.thorough, arguments.folder)))
     except HostError as error:

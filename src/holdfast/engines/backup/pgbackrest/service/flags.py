@@ -50,7 +50,9 @@ def faults_of(backups: Sequence[Info], test_results: Mapping[str, bool]) -> dict
 def newest_fault(backups: Sequence[Info], test_results: Mapping[str, bool]) -> str:
     """Return why the newest of a repository's backups cannot be relied on, or ""."""
     label = backups[-1]["label"] if backups else ""
-    return repository_fault(label, faults_of(backups, test_results).get(label, ""), list(test_results.values()))
+    # A later label is that of a backup which was dated in the future, and has been removed.
+    results = [has_passed for tested_label, has_passed in test_results.items() if tested_label <= label]
+    return repository_fault(label, faults_of(backups, test_results).get(label, ""), results)
 
 
 def read_test_results(config_path: Path, stanza: str, repo_number: int) -> dict[str, bool]:
@@ -58,17 +60,18 @@ def read_test_results(config_path: Path, stanza: str, repo_number: int) -> dict[
 
     Raises HostError.
     """
+    results = list_test_results(config_path, stanza, repo_number)
+    return dict(sorted({label: has_passed for _, label, has_passed in results}.items()))
+
+
+def list_test_results(config_path: Path, stanza: str, repo_number: int) -> list[tuple[float, str, bool]]:
+    """Return the end, the backup's label and the success of every host's tests, oldest first. Raises HostError."""
     folders = (
         [f"{TEST_RESULTS_FOLDER}/{stanza}"] if has_repo_put() else current_archive(config_path, stanza, repo_number)
     )
     modified_times = list_folders(config_path, stanza, repo_number, folders)
-    passed_by_label = {}
-    # The files are read from oldest to newest, so that a later result replaces an earlier one.
-    for name in sorted(modified_times, key=lambda name: (modified_times[name], name)):
-        label, _, result = name.partition(".")
-        if result in ("passed", "failed"):
-            passed_by_label[label] = result == "passed"
-    return dict(sorted(passed_by_label.items()))
+    entries = ((ended_at, *name.partition(".")) for name, ended_at in modified_times.items())
+    return sorted((at, label, word == "passed") for at, label, _, word in entries if word in ("passed", "failed"))
 
 
 def record_test_result(stanza: str, repo_number: int, label: str, passed: bool) -> None:

@@ -2,7 +2,10 @@
 
 import json
 import time
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
+from itertools import product
 
 from holdfast.engines.backup.schedule import format_utc_second
 from holdfast.host import records, restore_tests
@@ -18,10 +21,11 @@ from .engine import (
     is_leader,
     newest_backup_end,
     read_config,
+    read_repo_numbers,
     read_restore_tests,
     repository_identity,
 )
-from .flags import record_test_result
+from .flags import list_test_results, record_test_result
 from .listing import NO_BACKUP_ERRORS, Listing, list_repositories, list_repository
 from .restored_copy import copy_of, read_copy_settings, restore_into
 
@@ -30,6 +34,8 @@ UNIT = "pgbackrest-proof.service"
 ARCHIVE_TIMEOUT_S = 180.0
 ARCHIVE_POLL_S = 5.0
 SQL_TIMEOUT_S = 300.0
+# How far the clock of a storage may be ahead.
+STORAGE_SKEW_S = 5
 
 
 def last_test_results() -> list[tuple[str, RestoreTest]]:
@@ -51,6 +57,22 @@ def run_restore_tests() -> None:
         tests[stanza] = test_next_repository(stanza, listings, tests.get(stanza, {}))
         records.write(RESTORE_TESTS_FILE, tests)
     restore_tests.print_results(last_test_results(), started_at)
+
+
+def forget_superseded_tests() -> None:
+    """Forget this host's failed test of each repository whose latest test, on another host, has passed."""
+    recorded, tests = read_restore_tests(), read_restore_tests()
+    for stanza, number in product(tests, read_repo_numbers(DATABASE_CONFIG)):
+        names = (repository_identity(DATABASE_CONFIG, number), restore_tests.NO_REPOSITORY)
+        if failed := [name for name in names if tests[stanza].get(name, RestoreTest()).failure_reason]:
+            with suppress(HostError):
+                ended_at, _, has_passed = max(list_test_results(DATABASE_CONFIG, stanza, number), default=(0, "", 0))
+                # Not the test's start: a test can still fail after it has published that the backup is readable.
+                if has_passed and ended_at > RESTORE_TESTS_FILE.stat().st_mtime + STORAGE_SKEW_S:
+                    tests[stanza] |= {name: replace(tests[stanza][name], failure_reason="") for name in failed}
+    # A test may have ended meanwhile.
+    if tests != recorded == read_restore_tests():
+        records.write(RESTORE_TESTS_FILE, tests)
 
 
 def test_next_repository(

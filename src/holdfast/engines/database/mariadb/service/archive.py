@@ -159,7 +159,7 @@ def is_stale(recorded_state: RepositoryState | None, history: str, newest_number
     """
     if not recorded_state or recorded_state.history != history or recorded_state.error:
         return True
-    if time.time() - recorded_state.listed_at > RELIST_EVERY_S:
+    if abs(time.time() - recorded_state.listed_at) > RELIST_EVERY_S:
         return True
     return newest_number != recorded_state.last_archived and time.time() - recorded_state.updated_at > STALE_AFTER_S
 
@@ -231,7 +231,8 @@ def unresolved_failures(
 def due_repositories(now: float, schedule: str, progress: ArchiveProgress) -> list[str]:
     """Return the reachable repositories that lack today's backup, or have a binlog gap since their last one."""
     last_run = progress.last_run
-    if last_run.errors and now < retry_at(last_run.started_at, last_run.ended_at, was_retry=last_run.was_retry):
+    retry_time = retry_at(last_run.started_at, last_run.ended_at, was_retry=last_run.was_retry)
+    if last_run.errors and now < retry_time <= now + DAY_S:
         return []
     reachable = ((name, state) for name, state in progress.repositories.items() if not state.error)
     return [name for name, state in reachable if state.has_gap or is_backup_due(now, schedule, state.last_backup_at)]
