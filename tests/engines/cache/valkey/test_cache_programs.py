@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.engines.cache.valkey.service import sentinel, server, switchover
+from holdfast.engines.cache.valkey.service import flush, sentinel, server, switchover
 from holdfast.engines.cache.valkey.service.cache import Cache, CacheSettings
+from holdfast.host import commands
 from holdfast.host.errors import HostError
 
 FACTS = CacheSettings(
@@ -195,6 +196,24 @@ def test_a_new_sentinel_asks_the_others(tool: Tool) -> None:
     assert "sentinel config-epoch cache 5" in lines
 
 
+def test_a_new_sentinel_takes_no_former_primary_with_the_new_epoch(tool: Tool) -> None:
+    """The other sentinels would not correct that, because only a higher epoch does."""
+    tool.tell("10.5.0.2", "10.5.0.3", 5, "s_down,o_down,master,failover_in_progress")
+    tool.sentinels["10.5.0.2"]["failover-state"] = "reconf_slaves"
+    tool.tell("10.5.0.3", "10.5.0.2", 5)
+    assert tool.sentinel_lines()[0] == "sentinel monitor cache 10.5.0.2 6379 2"
+
+
+@pytest.mark.parametrize("error", ["LOADING Valkey is loading", "BUSY Valkey is busy", "MISCONF Errors writing"])
+def test_no_error_reply_counts_as_success(tool: Tool, monkeypatch: pytest.MonkeyPatch, error: str) -> None:
+    def valkey_cli(argv: list[str], *_: object, **__: object) -> commands.Result:
+        return commands.Result(argv[0], 1, stderr=error) if "-e" in argv else commands.Result(argv[0], 0, error)
+
+    monkeypatch.setattr(commands, "run", valkey_cli)
+    with pytest.raises(HostError, match=error):
+        flush.flush(tool)
+
+
 def test_the_sentinel_is_told_how_often_to_ask(tool: Tool) -> None:
     asked: list[tuple[object, ...]] = []
 
@@ -214,7 +233,10 @@ def test_the_sentinel_is_told_how_often_to_ask(tool: Tool) -> None:
     assert asked[1][3:7] == ("SENTINEL", "SET", "cache", "down-after-milliseconds")
 
 
-def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_primary(tool: Tool) -> None:
+@pytest.mark.parametrize(("tilted", "acting"), [("", "10.5.0.1"), ("10.5.0.1", "10.5.0.2")])
+def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_primary(
+    tool: Tool, tilted: str, acting: str
+) -> None:
     said: list[str] = []
     lines = (
         "ip=10.5.0.2,port=6379,state=online,offset=90,lag=0",
@@ -227,6 +249,8 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
     }
 
     def ask(address: str, _port: int, _user: str, *words: str, timeout_s: float = 0.7) -> str:
+        if words == ("INFO", "sentinel"):
+            return f"# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:{int(address == tilted)}"
         said.append(f"{address} {' '.join(words)}")
         if words[:2] == ("CLIENT", "PAUSE"):
             threading.Timer(0.2, lambda: tool.servers["10.5.0.2"].update(slave_repl_offset="100")).start()
@@ -249,7 +273,7 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
         "10.5.0.1 SET holdfast:leaving 1 PX 5000",
         "10.5.0.1 CLIENT LIST",
         "10.5.0.1 CLIENT PAUSE 5000 WRITE",
-        "10.5.0.1 SENTINEL FAILOVER cache",
+        f"{acting} SENTINEL FAILOVER cache",
         "10.5.0.1 REPLICAOF 10.5.0.2 6379",
         "10.5.0.1 CLIENT UNPAUSE",
         "10.5.0.2 DEL holdfast:leaving",

@@ -17,8 +17,6 @@ from holdfast.host.errors import HostError
 USER = "valkey"
 # A server or sentinel that takes longer than this counts as not answering.
 TIMEOUT_S = 0.7
-# valkey-cli exits 0 for an error reply, so errors are recognised by their text.
-ERROR_REPLY = re.compile(r"(ERR|NOAUTH|NOPERM|WRONGPASS|NOGOODSLAVE|INPROG|NOREPLICAS|READONLY|IDONTKNOW)")
 ResultT = TypeVar("ResultT")
 
 
@@ -102,11 +100,12 @@ class Cache:
         """
         tls = self.settings.tls_folder
         credentials = ("--cert", f"{tls}/host.crt", "--key", f"{tls}/host.key", "--user", user, "--no-auth-warning")
-        argv = ["valkey-cli", "-h", address, "-p", str(port), "--tls", "--cacert", f"{tls}/ca.crt"]
+        # Without -e, valkey-cli exits with 0 after an error reply.
+        argv = ["valkey-cli", "-e", "-h", address, "-p", str(port), "--tls", "--cacert", f"{tls}/ca.crt"]
         environment = {"PATH": "/usr/bin:/bin", "REDISCLI_AUTH": self.settings.passwords[user]}
         result = commands.run([*argv, *credentials, *options, *command], timeout_s, env=environment)
         reply = result.stdout.strip()
-        if not result.ok or ERROR_REPLY.match(reply):
+        if not result.ok:
             raise HostError(f"{address}:{port}: {reply or result.stderr.strip()}")
         return reply
 
@@ -135,8 +134,11 @@ class Cache:
         return dict(zip(lines[::2], lines[1::2], strict=False))
 
     def sentinel_leadership(self, address: str) -> Leadership | None:
-        """Return the primary according to one sentinel, or None if it does not answer."""
+        """Return the primary according to one sentinel, or None if it does not answer or is changing it."""
         fields = self.sentinel_fields(address)
+        # In the last states of a failover, the reply has the new epoch, but still the former primary.
+        if fields.get("failover-state") in ("reconf_slaves", "update_config"):
+            return None
         return Leadership(int(fields["config-epoch"]), fields["ip"]) if fields else None
 
     def saved_leadership(self) -> Leadership | None:

@@ -22,6 +22,8 @@ MAX_PAUSE_MS = "5000"
 LEAVING_KEY = "holdfast:leaving"
 # They notice it within the first time, and close their sessions within the second.
 NOTICE_S, CLOSE_S = 0.6, 1.0
+# A sentinel does not act for 30 s after its clock has jumped or its process has stalled (TILT mode).
+TILT_TIMEOUT_S = 35.0
 
 
 def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
@@ -71,10 +73,11 @@ def switch_over(cache: Cache, target: str = "") -> None:
         raise HostError("no replica follows this primary: there is none to promote")
     # Always pick a target, because the sentinels might choose a replica that has not caught up.
     target = target or max(offsets, key=lambda address: offsets[address])
+    sentinels = wait_until("a sentinel that can act", partial(find_acting_sentinels, cache), TILT_TIMEOUT_S, 0.5)
     try:
         prefer_replica(cache, target)
         send_clients_away(cache)
-        promote(cache, target)
+        promote(cache, target, sentinels)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
         readmit_clients(cache, target)
@@ -82,13 +85,28 @@ def switch_over(cache: Cache, target: str = "") -> None:
         cache.ask(target, port, "operator", *reset_priority, timeout_s=ANSWER_TIMEOUT_S)
 
     def sentinels_agree() -> bool:
-        leaderships = query_all(cache.sentinel_leadership, cache.settings.sentinels).values()
-        return all(leadership.primary != own_address for leadership in leaderships if leadership)
+        answers = query_all(cache.sentinel_fields, cache.settings.sentinels).values()
+        return all(fields.get("ip") != own_address for fields in answers)
 
     wait_until("all sentinels to agree on the new primary", sentinels_agree, 20, POLL_S)
     wait_until(
         "this host to be a replica", lambda: cache.info(own_address).get("master_link_status") == "up", 20, POLL_S
     )
+
+
+def find_acting_sentinels(cache: Cache) -> list[str]:
+    """Return the sentinels that answer and are not in TILT mode, this host's first.
+
+    One in that mode accepts the order to fail over, but carries it out later, when writes are no longer paused.
+    """
+
+    def is_acting(address: str) -> bool:
+        with suppress(HostError):
+            return "sentinel_tilt:0" in cache.ask(address, cache.settings.sentinel_port, "probe", "INFO", "sentinel")
+        return False
+
+    addresses = [address for address, acts in query_all(is_acting, cache.settings.sentinels).items() if acts]
+    return sorted(addresses, key=lambda address: address != cache.settings.local_address)
 
 
 def send_clients_away(cache: Cache) -> None:
@@ -113,7 +131,7 @@ def readmit_clients(cache: Cache, target: str) -> None:
                 return
 
 
-def promote(cache: Cache, target: str) -> None:
+def promote(cache: Cache, target: str, sentinels: list[str]) -> None:
     """Promote a replica while writes are paused, after it has received all writes accepted before the pause.
 
     The server's own FAILOVER command is not used, for two reasons. The primary learns the replicas' offsets only once
@@ -129,18 +147,17 @@ def promote(cache: Cache, target: str) -> None:
     wait_until(
         f"{target} to catch up", lambda: int(cache.info(target).get("slave_repl_offset", 0)) >= offset, 2, POLL_S
     )
-    ask_any_sentinel(cache, "SENTINEL", "FAILOVER", cache.settings.group)
+    ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group)
     wait_until(f"{target} to be promoted", lambda: cache.info(target).get("role") == "master", 4, POLL_S)
     # Demote this server before the pause ends, so that it refuses the pending writes instead of losing them.
     cache.ask(own_address, port, "operator", "REPLICAOF", target, str(port), timeout_s=ANSWER_TIMEOUT_S)
     print(f"{target} is the primary of the cache now")
 
 
-def ask_any_sentinel(cache: Cache, *command: str) -> str:
+def ask_any_sentinel(cache: Cache, sentinels: list[str], *command: str) -> str:
     """Send a command to each sentinel in turn until one accepts it. Raises the last HostError if none does."""
     last_error = HostError("there is no sentinel")
-    local_first = sorted(cache.settings.sentinels, key=lambda address: address != cache.settings.local_address)
-    for address in local_first:
+    for address in sentinels:
         try:
             return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=2)
         except HostError as error:
