@@ -11,10 +11,12 @@ import pytest
 
 from holdfast.common.debian import STABLE
 from holdfast.core.contract.probes import Output
+from holdfast.core.contract.warnings import Code
 from holdfast.features.audit import lists
 from holdfast.features.audit.exposure import send_exposure
 from holdfast.features.audit.lists import EXPLOITED_FILE, VulnerabilityLists
 from holdfast.features.audit.tracker import read_vulnerabilities
+from holdfast.features.patch.engine import readings
 from tests.support.audit import ANSWER, NOW, TRACKER, packed
 
 CATALOGUE = b'{"vulnerabilities": [{"cveID": "CVE-2026-3"}]}'
@@ -73,3 +75,13 @@ def test_a_missing_or_older_list_ends_no_alert() -> None:
     server.packages = [package | {"source_version": "3.5.5-1"} for package in server.packages]
     assert server.exploited_after(set(), age_days=None) == {"CVE-2026-3"}
     assert server.exploited_after({"CVE-2020-1"}, age_days=0) == set()
+
+
+def test_the_trackers_real_flags_can_raise_every_warning_about_vulnerabilities() -> None:
+    """`TRACKER` has no flag "R" (remotely exploitable), because Debian's tracker never sets it."""
+    server = Server()
+    server.exploited_after({"CVE-2026-1"}, age_days=0)
+    answer = json.loads((Path(readings.__file__).parent / "samples/updates-patched.json").read_text())
+    answer["open"]["holes"] = json.loads(server.stored)
+    codes = {code for code in Code if code.name.startswith("VULNERABILITY_")}
+    assert codes <= set(readings.read_patching(answer).warnings)
