@@ -3,6 +3,7 @@
 It needs root and mmdebstrap, but no lab. There is no systemd: the rig runs the commands of units itself.
 """
 
+import ctypes
 import os
 import re
 import shlex
@@ -32,9 +33,9 @@ echo ready; exec cat
 """
 
 
-def debian_root() -> Path:
-    """Return a folder with Debian and `PACKAGES`, which is made once."""
-    packages = ",".join(PACKAGES)
+def debian_root(package_names: tuple[str, ...] = PACKAGES) -> Path:
+    """Return a folder with Debian and some packages, which is made once."""
+    packages = ",".join(package_names)
     root, draft = CACHE / f"{STABLE.codename}-{sha256(packages.encode()).hexdigest()[:12]}", CACHE / "draft"
     if not root.exists():
         subprocess.run(("rm", "-rf", draft), check=True)
@@ -52,6 +53,7 @@ class Rig:
         self.root = Path(f"/proc/{pid}/root{folder}/root")
         self.enter = ("nsenter", f"--target={pid}", "--net")
         self._chroot = (*self.enter, "--mount", "chroot", f"{folder}/root")
+        self._network = Path(f"/proc/{pid}/ns/net")
         self._log = folder.with_suffix(".log")
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
@@ -59,6 +61,17 @@ class Rig:
         done = subprocess.run((*self._chroot, *argv), input=stdin, capture_output=True, text=True, timeout=600)
         assert not (check and done.returncode), done.stdout + done.stderr
         return done
+
+    @contextmanager
+    def network(self) -> Iterator[None]:
+        """Move this thread, and what it starts, into the rig's network."""
+        libc = ctypes.CDLL(None)
+        with Path("/proc/thread-self/ns/net").open() as former, self._network.open() as inner:
+            assert not libc.setns(inner.fileno(), 0)
+            try:
+                yield
+            finally:
+                assert not libc.setns(former.fileno(), 0)
 
     def write(self, path: str, text: str) -> None:
         self.run("sh", "-c", 'mkdir -p "${0%/*}" && cat > "$0"', path, stdin=text)
@@ -104,10 +117,10 @@ class Rig:
 
 
 @contextmanager
-def running_rig(folder: Path, design: Design) -> Iterator[Rig]:
+def running_rig(folder: Path, design: Design, packages: tuple[str, ...] = PACKAGES) -> Iterator[Rig]:
     """Yield a rig in which the first host's name and address lead to loopback. ``folder`` must not exist."""
     folder.mkdir()
-    argv = ("unshare", "--mount", "--net", "--cgroup", "sh", "-c", SETUP, "sh", folder, debian_root())
+    argv = ("unshare", "--mount", "--net", "--cgroup", "sh", "-c", SETUP, "sh", folder, debian_root(packages))
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout
         assert holder.stdout.readline() == b"ready\n"

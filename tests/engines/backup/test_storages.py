@@ -157,7 +157,7 @@ def test_the_relay_turns_throttling_into_an_error_that_pgbackrest_retries(tmp_pa
 
 @pytest.mark.slow
 def test_a_forwarded_session_outlasts_a_server_that_drops_idle_connections(tmp_path: Path) -> None:
-    idle_s = sftp.PING_INTERVAL_S + 2
+    idle_s = sftp.PING_INTERVAL_S + 3
     with sftp_storage("127.0.0.1", tmp_path / "storage", tmp_path, idle_s=idle_s) as text:
         place = Sftp(server=re.findall('"(.*)"', text)[0], user=USER, path="/backups", key="key", known_hosts="hosts")
         (tmp_path / "storage.key").chmod(0o600)
@@ -166,6 +166,8 @@ def test_a_forwarded_session_outlasts_a_server_that_drops_idle_connections(tmp_p
         argv = (sys.executable, "-c", f"import {sftp.__name__} as sftp; sftp.forward_session({options})")
         with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as relay:
             session = sftp.SftpSession(relay.stdin, relay.stdout)
+            # A client on a busy host is late with its first packet.
+            time.sleep(sftp.PING_INTERVAL_S + 1)
             session.request(sftp.INIT, number=sftp.VERSION)
             time.sleep(2 * idle_s)
             assert "backups" in dict(session.list_entries("/"))

@@ -9,8 +9,7 @@ import os
 import struct
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from io import BytesIO
-from itertools import islice
+from io import BufferedReader, BytesIO
 from typing import IO
 
 from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
@@ -71,9 +70,11 @@ def forward_session(options: Mapping[str, str]) -> None:
     # Bear with a silent server for a minute, as pgBackRest does.
     argv = _ssh_argv(options, "ServerAliveCountMax=12")
     with commands.spawn(argv, DATA_TIMEOUT_S, stdin=commands.PIPE, stderr=None) as ssh:
-        assert ssh.stdout
+        assert isinstance(ssh.stdout, BufferedReader)
         # Python aborts at its exit if a thread is still reading `sys.stdin` itself.
         run_in_background(_forward_packets, os.fdopen(0, "rb", closefd=False), ssh.stdin)
+        # No ping may precede the client's first packet, so wait for the reply to that.
+        ssh.stdout.peek()
         run_in_background(_send_pings, ssh.stdin)
         _forward_packets(ssh.stdout, os.fdopen(1, "wb", closefd=False))
 
@@ -90,8 +91,7 @@ def _forward_packets(source: IO[bytes], target: IO[bytes]) -> None:
 def _send_pings(requests: IO[bytes]) -> None:
     # A closed file raises ValueError.
     with suppress(OSError, ValueError):
-        # The first packet must be the client's.
-        for _ in islice(polls(DATA_TIMEOUT_S, PING_INTERVAL_S), 1, None):
+        for _ in polls(DATA_TIMEOUT_S, PING_INTERVAL_S):
             requests.write(_prefix_length(bytes([REALPATH]) + PING_ID + _prefix_length(b".")))
             requests.flush()
 

@@ -19,6 +19,8 @@ from holdfast.host.relay import LOOPBACK
 from .engine import QUERY_TIMEOUT_S, REPOSITORY_CONFIG, RUNTIME, repository_options
 
 PROGRAM = "/usr/local/lib/holdfast/pgbackrest-tool"
+# A backup needs six at most. Every user of this host can reach the port, and must not start processes without end.
+MAX_SESSIONS = 16
 # One session on stdin and stdout, without the settings of the host's own sshd.
 SSHD = ("/usr/sbin/sshd", "-i", "-e", "-f/dev/null")
 SSHD_OPTIONS = (
@@ -48,7 +50,8 @@ def sftp_relay(repo_number: int) -> Iterator[tuple[str, ...]]:
         login = (f"HostKey={key}", f"AuthorizedKeysFile={key}.pub", f"ForceCommand={PROGRAM} sftp {repo_number}")
         sshd = (*SSHD, *(f"-o{option}" for option in (*SSHD_OPTIONS, *login)))
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        run_in_background(_accept_sessions, listener, sshd)
+        for _ in range(MAX_SESSIONS):
+            run_in_background(_serve_sessions, listener, sshd)
         options = {
             "host": LOOPBACK,
             "host-port": port,
@@ -59,15 +62,12 @@ def sftp_relay(repo_number: int) -> Iterator[tuple[str, ...]]:
         try:
             yield tuple(f"--repo{repo_number}-sftp-{name}={value}" for name, value in options.items())
         finally:
-            # Closing alone would not wake the thread that accepts.
+            # Closing alone would not wake the threads that accept.
             listener.shutdown(socket.SHUT_RDWR)
 
 
-def _accept_sessions(listener: socket.socket, sshd: commands.Argv) -> None:
-    def serve(connection: socket.socket) -> None:
-        with connection:
-            commands.run(sshd, DATA_TIMEOUT_S, stdin=connection.fileno(), stdout=connection.fileno())
-
+def _serve_sessions(listener: socket.socket, sshd: commands.Argv) -> None:
     with suppress(OSError):
         while True:
-            run_in_background(serve, listener.accept()[0])
+            with listener.accept()[0] as connection:
+                commands.run(sshd, DATA_TIMEOUT_S, stdin=connection.fileno(), stdout=connection.fileno())
