@@ -1,6 +1,7 @@
 """Backups in a bucket that refuses path-style requests and throttles writes, and on a server that drops idlers."""
 
 import asyncio
+import json
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -8,7 +9,7 @@ from datetime import UTC, datetime
 import asyncssh
 import pytest
 
-from holdfast.host.waiting import wait_until
+from holdfast.host.waiting import polls, wait_until
 from holdfast.testing.lab.plan import gateway
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.engines import GALERA, POSTGRES, Database
@@ -18,7 +19,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 COMMAND_S = 400.0
 FOLDER = "/var/lib/app-album/uploads"
-IDLE_S = 8
+# Longer than restic and pgBackRest's short commands pause on a busy computer: they have no relay.
+IDLE_S = 20
 SPEC = """\
 name: bucket
 hosts: {a: 10.86.23.11}
@@ -71,14 +73,17 @@ def test_both_databases_and_files_come_back_from_the_bucket(lab: LabCluster, thr
     for database in databases.values():
         database.sql("DROP TABLE mark", "a")
     # A throttled WAL segment is sent again within half a minute.
-    wait_until("the archives", lambda: not lab.holdfast("backup", "check", expect=None).returncode, 90, 5)
-    assert [each["verdict"] for each in lab.data("backup", "check", expect=None)["canaries"]] == ["deletable"]
+    for _ in polls(120, 5):
+        if not (check := lab.holdfast("backup", "check", "-o", "json", expect=None)).returncode:
+            break
+    assert not check.returncode, check.stderr
+    assert [each["verdict"] for each in json.loads(check.stdout)["canaries"]] == ["deletable"]
 
     for layer, database in databases.items():
         lab.holdfast("restore", "--layer", layer, "--to", moment, "--table", "mark", "-y", timeout_s=COMMAND_S)
         assert database.marks("a") == {marks[layer]}
     lab.inside("a", "rm", f"{FOLDER}/kept")
-    lab.holdfast("restore", "--layer", "album", "--latest", "-y", timeout_s=COMMAND_S)
+    lab.holdfast("restore", "--layer", "album", "--to", moment, "-y", timeout_s=COMMAND_S)
     assert lab.inside("a", "cat", f"{FOLDER}/kept") == "precious"
     for folder in ("backup/postgres", "databases", "files-album"):
         assert any(path.startswith(f"/bucket/{folder}") for path in throttle.refused), folder

@@ -139,8 +139,8 @@ def s3_storage(address: str, folder: Path, beside: Path) -> Iterator[str]:
     folder.mkdir(exist_ok=True)
     key, certificate = make_certificate(address, beside)
     settings = folder / "s3.json"
-    (beside / "store.secret").write_text("not to be told")
-    login = {"accessKey": USER, "secretKey": "not to be told"}
+    (beside / "store.secret").write_text("not-to-be-told")
+    login = {"accessKey": USER, "secretKey": "not-to-be-told"}
     owner = {"name": USER, "credentials": [login], "actions": ["Admin"]}
     limited = {"name": LIMITED, "credentials": [login | {"accessKey": LIMITED}], "actions": ["Read", "Write", "List"]}
     settings.write_text(json.dumps({"identities": [owner, limited]}))
