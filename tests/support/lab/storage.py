@@ -237,7 +237,7 @@ def strict_s3_storage(address: str, folder: Path, beside: Path, rule: Rule) -> I
 
 def make_bucket(url: str) -> None:
     """Make a bucket as soon as the storage answers."""
-    end_s = time.monotonic() + 30
+    end_s = time.monotonic() + 120
     while True:
         try:
             urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=5).close()
