@@ -28,7 +28,7 @@ IMAGE = {"Dockerfile": DOCKERFILE, "Cargo.toml": "axum"}
 FLASK = {"requirements.txt": "flask", "app.py": "app = Flask(__name__)"}
 CONNECTS = NODE | {"app.js": "connect(process.env.DATABASE_URL); app.listen(process.env.PORT)"}
 TABLE = "query('CREATE TABLE IF NOT EXISTS a ()')"
-OPTIONAL, UNPROVEN, REQUIRED = Need
+OPTIONAL, FEATURE, UNPROVEN, REQUIRED = Need
 
 
 @pytest.fixture
@@ -59,9 +59,12 @@ def desk(tmp_path, monkeypatch, capsys):
         ("a.py", "if 'PAY_URL' in os.environ:\n    pay(os.environ['PAY_URL'])", OPTIONAL),
         ("a.js", "process.env.PAY_URL ?? ''", OPTIONAL),
         ("a.ts", "  PAY_URL: z.string()\n    .optional(),", OPTIONAL),
+        ("a.js", "  PAY_URL: Joi.string().uri(),", OPTIONAL),
+        ("a.js", "  PAY_URL: Joi.string()\n    .required(),", REQUIRED),
         ("a.rb", 'ENV.fetch("PAY_URL") { nil }', OPTIONAL),
         ("resources/application.properties", "pay=${PAY_URL:}", OPTIONAL),
         ("a.py", "app.config.get('PAY_URL')", None),
+        ("scripts/move.py", "os.environ['PAY_URL']", None),
         ("settings/dev.py", "os.environ['PAY_URL']", None),
     ],
 )
@@ -74,8 +77,10 @@ def test_the_way_a_variable_is_read_shows_the_need(tmp_path, file, code, need):
     ("files", "option", "words"),
     [
         ({"a.go": 'os.Getenv("SHARED_SECRET")'}, "env", "for SHARED_SECRET."),
-        ({"a.py": "os.getenv('MAIL_PASSWORD', 'changeme')"}, "env", "for MAIL_PASSWORD."),
-        ({"a.py": "envbool('DEBUG', 'True')"}, "env", "require DEBUG."),
+        ({"a.py": "os.getenv('PANEL_PASSWORD', 'changeme')", ".env.example": "A_B=1"}, "env", "for PANEL_PASSWORD."),
+        ({"a.py": "os.getenv('ADMIN_TOKEN')", ".env.example": "A_B=1"}, "env", "for ADMIN_TOKEN."),
+        ({"requirements.txt": "huey"}, "worker", "jobs of huey"),
+        ({"go.mod": "lib/pq", "shop.sql": "CREATE TABLE a ()"}, "before-release", "can load shop.sql"),
         ({"a.py": "os.getenv('COLOUR', 'red')", ".env": "COLOUR=blue"}, "env", "for COLOUR."),
         ({"a.py": "os.getenv('OWNER')", "README.md": "docker run -e OWNER=me"}, "env", "for OWNER."),
         ({"a.go": "viper.ReadInConfig()"}, "env", "read by a.go"),
@@ -98,11 +103,71 @@ def test_what_is_unproven_is_named_and_an_answer_settles_it(tmp_path, files, opt
     assert option not in list_doubts(make_plan(tmp_path, {}, **{option: "81" if option == "port" else "none"}))
 
 
-def test_no_value_of_a_sample_is_copied(tmp_path):
-    files = {".env.example": "TITLE=Sample\nMAIL_PORT=1025", "a.py": "env('TITLE'); getenv('MAIL_PORT')"}
+def test_a_plain_value_of_a_sample_is_only_a_guess(tmp_path):
+    files = {".env.example": "TITLE=Sample\nLIFETIME=15m", "a.py": "env('TITLE'); getenv('LIFETIME')"}
     plan = make_plan(tmp_path, DJANGO | files)
-    assert (plan.environment["TITLE"], "MAIL_PORT" in plan.environment) == ("@@TITLE@@", False)
-    assert plan.questions["env"].doubt == "It seems to require TITLE. It has no default for production for MAIL_PORT."
+    assert (plan.environment["TITLE"], "LIFETIME" in plan.environment) == ("@@TITLE@@", False)
+    assert plan.questions["env"].doubt == "It seems to require TITLE. It has no default for production for LIFETIME."
+    assert plan.questions["env"].guess == "TITLE LIFETIME=15m"
+
+
+@pytest.mark.parametrize(
+    ("files", "name"),
+    [
+        ({"a.py": "getenv('SMTP_HOST')", ".env.example": "SMTP_HOST=localhost"}, "SMTP_HOST"),
+        ({"a.py": "getenv('CHAT_TOKEN')", ".env.example": "COLOUR=red"}, "CHAT_TOKEN"),
+        ({"a.py": "\n".join(f"getenv('CHAT{number}_TOKEN')" for number in range(12))}, "CHAT7_TOKEN"),
+    ],
+)
+def test_a_variable_that_the_site_runs_without_is_listed_but_is_no_doubt(tmp_path, files, name):
+    plan = make_plan(tmp_path, IMAGE | files)
+    assert (list_doubts(plan), name in " ".join(plan.to_do)) == ([], True)
+
+
+def test_a_debug_mode_that_is_on_by_default_is_switched_off(tmp_path):
+    plan = make_plan(tmp_path, IMAGE | {"settings.py": "envbool('DEBUG', 'True')"})
+    assert (plan.environment, list_doubts(plan)) == ({"DEBUG": "False"}, [])
+
+
+def test_app_json_says_which_keys_to_generate_and_gives_plain_values(tmp_path):
+    entries = {"VAULT_KEY": {"generator": "secret"}, "LOCALE": {"value": "en"}, "PAY_TOKEN": {"value": "abcd"}}
+    plan = make_plan(tmp_path, IMAGE | {"app.json": json.dumps({"env": entries})})
+    assert (plan.secrets, plan.environment) == (["VAULT_KEY"], {"LOCALE": "en"})
+    assert "for PAY_TOKEN." in plan.questions["env"].doubt
+
+
+@pytest.mark.parametrize(
+    ("files", "names"),
+    [
+        ({".env.example": "POOLED=postgres://a/b\nTEST_STORE=postgres://a/c"}, ["POOLED"]),
+        ({"a.py": "getenv('STORE', 'sqlite:///a.db')"}, ["STORE"]),
+        ({".env.example": "DATABASE_URL=postgres://a/b\nREPORTS=postgres://c/d"}, []),
+    ],
+)
+def test_a_samples_url_shows_the_databases_variable(tmp_path, files, names):
+    plan = make_plan(tmp_path, IMAGE | files, database="postgres")
+    assert (plan.environment, plan.obstacles) == (dict.fromkeys(names, "@@DATABASE_URL@@"), [])
+
+
+def test_a_constant_is_not_taken_for_the_databases_variable(tmp_path):
+    plan = make_plan(tmp_path, IMAGE | {"a.py": "DATABASE_URL = 'postgresql://localhost/a'"}, database="postgres")
+    assert "No known variable" in plan.obstacles[0]
+
+
+def test_scripts_that_run_each_other_are_followed_to_the_migration(tmp_path):
+    scripts = {"serve": "run-s check listen", "check": "node scripts/check.js"}
+    files = {"package.json": json.dumps({"scripts": scripts, "dependencies": {"pg": "8"}}), "a.js": "env.DB_URL"}
+    files |= {"Dockerfile": f"{DOCKERFILE}CMD pnpm serve", "scripts/check.js": "exec('prisma migrate deploy')"}
+    assert list_doubts(make_plan(tmp_path, files)) == []
+
+
+@pytest.mark.parametrize(
+    ("gem", "answers", "command"),
+    [("sidekiq", {}, "bundle exec sidekiq"), ("resque", {"worker": "bin/jobs"}, "bin/jobs")],
+)
+def test_a_queue_gets_its_worker_without_a_procfile(tmp_path, gem, answers, command):
+    plan = make_plan(tmp_path, IMAGE | {"Gemfile": f"gem '{gem}'"}, **answers)
+    assert (plan.app["workers"], "worker" in list_doubts(plan)) == ({"worker": {"command": command}}, False)
 
 
 def test_an_answer_that_leaves_out_a_required_variable_settles_nothing(tmp_path):

@@ -32,13 +32,13 @@ def test_a_guessed_name_for_a_published_image_does_not_end_well(desk):
 
 
 def test_a_site_that_compose_builds_gets_what_its_sample_asks_for(desk):
-    sample = "JWT_SECRET=\nBASE_URL=http://localhost\nSMTP_HOST=\nDATABASE_URL=a"
+    sample = "JWT_SECRET=\nBASE_URL=http://localhost\nPAY_HOST=\nDATABASE_URL=a"
     code, output = init(desk, IMAGE | {"compose.yaml": BUILT, ".env.example": sample, "Procfile": ""})
-    assert (code, "for SMTP_HOST." in output, FILE.exists()) == (Exit.UNFIT, True, False)
-    assert init(desk, {}, "--env", "SMTP_HOST=mail.test", "--before-release", "setup")[0] == Exit.OK
+    assert (code, "for PAY_HOST." in output, FILE.exists()) == (Exit.UNFIT, True, False)
+    assert init(desk, {}, "--env", "PAY_HOST=pay.test", "--before-release", "setup")[0] == Exit.OK
     web = read_layers()["web"]
     assert (web["secrets"], web["environment"]["BASE_URL"]) == (["JWT_SECRET"], "https://10.77.0.100")
-    assert (web["environment"]["SMTP_HOST"], web["before_release"]) == ("mail.test", "setup")
+    assert (web["environment"]["PAY_HOST"], web["before_release"]) == ("pay.test", "setup")
 
 
 def test_a_site_that_compose_builds_keeps_sqlite_on_one_server(desk):
@@ -49,10 +49,28 @@ def test_a_site_that_compose_builds_keeps_sqlite_on_one_server(desk):
     assert (web["volumes"], web["hosts"]) == ({"/data": "local", "/run": "temporary"}, ["a"])
 
 
-@pytest.mark.parametrize(("line", "code"), [("# rails db:migrate", Exit.UNFIT), ("rails db:migrate", Exit.OK)])
-def test_a_site_that_compose_builds_must_be_migrated(desk, line, code):
+@pytest.mark.parametrize(("line", "is_added"), [("# rails db:migrate", True), ("rails db:migrate", False)])
+def test_a_site_that_compose_builds_must_be_migrated(desk, line, is_added):
     files = {"compose.yaml": BUILT, "Dockerfile": f"{DOCKERFILE}CMD ./start.sh", "start.sh": line}
-    assert init(desk, RAILS | files)[0] == code
+    assert (init(desk, RAILS | files)[0], "before_release" in read_layers()["web"]) == (Exit.OK, is_added)
+
+
+@pytest.mark.parametrize(
+    ("keys", "reason"),
+    [("env_file: site.env", "'site.env' is missing"), ("volumes: ['./shop:/srv/shop']", "mounts the source code")],
+)
+def test_a_compose_file_that_cannot_serve_gives_way_to_the_dockerfile(tmp_path, capsys, keys, reason):
+    files = {"compose.yaml": BUILT.replace("build: .", f"build: ., {keys}"), "shop/__init__.py": ""}
+    assert make_plan(tmp_path, IMAGE | files).app["image"] == "Dockerfile"
+    assert reason in " ".join("".join(capsys.readouterr()).split())
+
+
+def test_django_that_is_fixed_in_debug_mode_gets_the_overlay_instead_of_its_image(desk):
+    files = IMAGE | DJANGO | {"shop/settings.py": "DEBUG = True"}
+    for _ in range(2):
+        assert (init(desk, files)[0], "image" in read_layers()["app"]) == (Exit.OK, False)
+    code, output = init(desk, {}, "--kind", "dockerfile")
+    assert (code, "always sets DEBUG" in output) == (Exit.UNFIT, True)
 
 
 @pytest.mark.parametrize(
@@ -60,7 +78,6 @@ def test_a_site_that_compose_builds_must_be_migrated(desk, line, code):
     [
         (RAILS | {"app/assets/a.css": "", "Dockerfile": f"{DOCKERFILE}# precompile"}, "its assets", True),
         (RAILS | {"app/assets/a.css": "", "Dockerfile": f"{DOCKERFILE}RUN rake assets:precompile"}, "assets", False),
-        (IMAGE | DJANGO | {"shop/settings.py": "DEBUG = True"}, "DEBUG", True),
         (IMAGE | DJANGO | {"shop/settings.py": "DEBUG = True\nif live:\n    DEBUG = False"}, "DEBUG", False),
         ({"index.php": "require __DIR__ . '/config.php';", "config-sample.php": ""}, "config.php", True),
         ({"index.php": "require_once('a/db.php');", "a/db.php.dist": ""}, "db.php", True),
@@ -101,7 +118,8 @@ def test_sqlite_without_a_folder_is_an_obstacle(tmp_path, files):
 
 def test_the_volumes_of_the_published_image_are_the_guess(tmp_path):
     text = "docker run -v ./a:/data -v ./a.ini:/a.ini -v db:/var/lib/mysql web"
-    plan = make_plan(tmp_path, IMAGE | {"README.md": text})
+    compose = "services:\n  a:\n    image: a\n    volumes:\n    - ./:/app\n    - ./src:/app/src\n    - redis:/store\n"
+    plan = make_plan(tmp_path, IMAGE | {"README.md": text, "compose.yaml": compose, "src/a.js": ""})
     assert (plan.app["volumes"], "uploads" in list_doubts(plan)) == ({"/data": "shared"}, True)
 
 
@@ -114,6 +132,12 @@ def test_spring_gets_the_profile_and_the_url_of_its_database(tmp_path):
     plan = make_plan(tmp_path, files)
     assert "require SPRING_PROFILES_ACTIVE" in plan.questions["env"].doubt
     assert plan.environment["MYSQL_URL"].startswith("jdbc:mariadb://")
+
+
+def test_spring_gets_the_only_profile_that_suits_its_database(tmp_path):
+    files = {f"src/main/resources/application-{name}.properties": "" for name in ("mysql", "postgres")}
+    plan = make_plan(tmp_path, files | {"pom.xml": "org.springframework.boot"}, database="postgres")
+    assert plan.environment["SPRING_PROFILES_ACTIVE"] == "postgres"
 
 
 def test_a_php_site_gets_its_own_package_manager(tmp_path):

@@ -111,15 +111,21 @@ def test_the_variables_in_a_volume_are_expanded(tmp_path: Path, instructions: st
 
 
 @pytest.mark.parametrize(
-    "files",
+    ("files", "is_doubtful"),
     [
-        {"Dockerfile": "FROM a\nVOLUME /data\nENV DATABASE_URL=sqlite:////data/a.db\n"},
-        {"index.php": "<?php $db = new PDO('sqlite:data/site.db');"},
+        ({"Dockerfile": "FROM a\nVOLUME /data\nENV DATABASE_URL=sqlite:////data/a.db\n"}, False),
+        ({"Dockerfile": "FROM a\nVOLUME /data\nENV DATABASE_URL=sqlite:////srv/a.db\n"}, True),
+        ({"index.php": "<?php $db = new PDO('sqlite:data/site.db');"}, True),
     ],
 )
-def test_sqlite_is_not_spread_over_servers_in_silence(tmp_path, files):
+def test_sqlite_is_not_spread_over_servers_in_silence(tmp_path, files, is_doubtful):
     plan = make_plan(tmp_path, files)
-    assert ("uploads" in list_doubts(plan), "local" in plan.app, "uploads" in plan.layers) == (True, True, False)
+    assert ("uploads" in list_doubts(plan), "local" in plan.app, "uploads" in plan.layers) == (
+        is_doubtful,
+        True,
+        False,
+    )
+    assert "One server runs the site" in " ".join(plan.assumed)
 
 
 def test_a_variable_of_the_base_image_is_not_guessed(tmp_path: Path) -> None:
@@ -208,7 +214,6 @@ def test_php_with_its_data_in_files_runs_once_and_keeps_its_access_rules(tmp_pat
         (NODE | {"app.js": "connect(`pg://me@${process.env.PGHOST}:5432/app`)"}, "password, user, name, port"),
         (NODE_WITH_DATABASE | {"Procfile": "web: npm run dev"}, "is for development"),
         (NODE | {"app.js": "connect(env.DB_HOST, 'me', 'secret')"}, "No known variable"),
-        ({"Gemfile": "gem 'sidekiq'", "config.ru": ""}, "Nothing would run the jobs of sidekiq"),
         ({"index.php": "<?php mysqli_connect('localhost');"}, "No known variable"),
         (DJANGO | {"cart/models.py": "class Cart(models.Model): pass"}, "makemigrations cart"),
     ],

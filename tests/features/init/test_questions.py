@@ -98,10 +98,14 @@ def test_own_keys_are_generated_and_other_peoples_are_asked_for(tmp_path):
     assert plan.questions["env"].doubt.endswith(" for FORUM_SECRET, STRIPE_SECRET_KEY.")
 
 
-@pytest.mark.parametrize(("start", "doubts"), [("exec gunicorn", ["before-release"]), ("./manage.py migrate", [])])
-def test_an_image_that_does_not_migrate_is_a_doubt(tmp_path, start, doubts):
+@pytest.mark.parametrize(
+    ("start", "is_added", "doubts"),
+    [("exec gunicorn", True, []), ("uv run gunicorn", True, ["before-release"]), ("./manage.py migrate", False, [])],
+)
+def test_an_image_that_does_not_migrate_gets_its_frameworks_command(tmp_path, start, is_added, doubts):
     files = {"Dockerfile": f"{IMAGE['Dockerfile']}CMD bin/start.sh", "bin/start.sh": start, "manage.py": ""}
-    assert list_doubts(make_plan(tmp_path, files | {"requirements.txt": "django\npsycopg"})) == doubts
+    plan = make_plan(tmp_path, files | {"requirements.txt": "django\npsycopg"})
+    assert (bool(plan.app["before_release"]), list_doubts(plan)) == (is_added, doubts)
 
 
 def test_an_images_own_password_is_replaced_and_other_lists_of_hosts_stay(tmp_path):

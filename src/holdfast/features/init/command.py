@@ -89,6 +89,7 @@ def init(
     static: Annotated[str, typer.Option(help="The folder of a static site, after its build.")] = "",
     command: Annotated[str, typer.Option(help="The command that starts its web server.")] = "",
     before_release: Annotated[str, typer.Option(help="The command that migrates its database, or none.")] = "",
+    worker: Annotated[str, typer.Option(help="The command that runs its background jobs, or none.")] = "",
     port: Annotated[str, typer.Option(help="The port on which it serves HTTP, if it does not read PORT.")] = "",
     env: Annotated[list[str] | None, typer.Option(help="A variable: NAME=VALUE, a secret's NAME, or none.")] = None,
     file: FileOption = CLUSTER_FILE,
@@ -106,7 +107,7 @@ def init(
     needs = {"database": database, "cache": cache, "uploads": uploads, "pooling": pooling, "port": port}
     needs |= {"dockerfile": dockerfile, "static": static, "command": command, "before-release": before_release}
     options = _Options(servers or (), vip, standby or (), public or (), subnet, domain, backup)
-    needs = {name: text for name, text in (needs | {"env": shlex.join(env or ())}).items() if text}
+    needs = {name: text for name, text in (needs | {"worker": worker, "env": shlex.join(env or ())}).items() if text}
     # These files are read before they are written.
     refuse_links(file.parent, (file.name, ANSWERS_FILE, PRICES_FILE, TOKEN_FILE, BACKUP_KEY_FILE, HOST_KEYS_FILE))
     is_for_project = compose or kind or needs

@@ -113,9 +113,10 @@ def settle_plan(make_plan: Callable[[Mapping[str, str]], Plan], answers: Mapping
 def show_report(plan: Plan) -> None:
     """Print what was found and assumed, and what the user must do and decide."""
     decisions = [
-        f"{question.doubt} {question.text} {f'The guess is `{question.guess}`. ' if question.guess else ''}"
+        f"{question.doubt} {question.text} {f'The guess is `{guess}`. ' if guess else ''}"
         f"Run holdfast init again with --{question.option} {'|'.join(question.choices) or 'ANSWER'}"
         for question in plan.doubts
+        for guess in [question.guess.replace(" ", " --env ") if question.option == "env" else question.guess]
     ]
     sections = {"Found": plan.found, "Assumed": plan.assumed, "For you to do": plan.to_do}
     sections |= {"Will not work as it is": plan.obstacles, "For you to decide": decisions}

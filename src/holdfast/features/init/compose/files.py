@@ -9,6 +9,7 @@ from holdfast.common.errors import KnownError
 from holdfast.config.sources.project_folder import ProjectFolder
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.services import Service, read_services
+from holdfast.features.init.compose.stores import PROXY, find_stores
 from holdfast.features.init.compose.variables import Variables
 from holdfast.features.init.development import DEVELOPMENT_NAME, is_development_mode
 from holdfast.features.init.instructions import find_stage
@@ -72,9 +73,14 @@ def find_unfitness(files: Sequence[Path]) -> str:
         service for service in services if "build" in service.keys and not _SUPPORTING_NAME.fullmatch(service.name)
     ]
     signs = [f"{service.name} {sign}" for service in built if (sign := find_development_sign(service, reader))]
-    signs += [
-        f"{service.name} is for development" for service in services if _DEVELOPMENT_TOOL.fullmatch(service.program)
-    ]
+    tools = (service for service in services if _DEVELOPMENT_TOOL.fullmatch(service.program or service.name))
+    signs += [f"{service.name} is for development" for service in tools]
+    # A site on its own can be connected without the variables of a missing file.
+    stores = [store.service for store in find_stores(services, Variables({}))]
+    others = (service for service in services if service not in stores and not PROXY.fullmatch(service.program))
+    if built and len({service.image or str(service.keys.get("build")) for service in others}) == 1:
+        names = (entry["path"] for entry in built[0].keys.get("env_file", ()) if entry.get("required") != "false")
+        signs += [f"{name!r} is missing" for name in names if reader.resolve(name) and not reader.find_file(name)]
     return next(iter(signs), "" if built else "it does not build the project" if services else "it cannot be read")
 
 
@@ -86,7 +92,8 @@ def find_development_sign(service: Service, folder: ProjectFolder) -> str:
     if DEVELOPMENT_NAME.search(f"{name} {build.get('target', '')} {stage.name}"):
         return "is built for development"
     code = {context, *(context / part for part in ("app", "src"))}
-    if "develop" in service.keys or any(mount.is_bind and Path(mount.source) in code for mount in service.mounts):
+    paths = [Path(mount.source) for mount in service.mounts if mount.is_bind]
+    if "develop" in service.keys or any(path in code or folder.find_file(path / "__init__.py") for path in paths):
         return "mounts the source code"
     command = " ".join(service.entrypoint + service.command) or stage.command
     return "runs in development mode" if is_development_mode(command, stage.variables | service.environment) else ""

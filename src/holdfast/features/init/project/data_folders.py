@@ -21,10 +21,9 @@ _WRITING_CODE = re.compile(
     r"""|Files?\.(write\w{,9}|copy)|FileOutputStream|fs::write|File::create|file_put_contents|move_uploaded_file)\("""
     r"""|open\([^\n]{1,80}, ?['"][wa]b?\+?['"]|FileHandler\(|transports\.File\(|UploadedFile"""
 )
-# A volume in a manual or a Compose file, unless it is a file or that of another program.
-_MOUNT = re.compile(
-    r"""(?:-v?|--volume) [^\s:]{2,99}:(/(?!.{,20}(?:ssl|run|postg|mysql|caddy|redis))[\w/-]{1,99})[\s"']"""
-)
+# The source and target of a volume in a manual or a Compose file, unless it is a file or that of another program.
+_OTHER_VOLUME = r"\S{,99}(?:ssl|/run|/test|postg|pg|mysql|mongo|/data/db|caddy|redis|minio|node_modules|bundle)"
+_MOUNT = re.compile(rf"""(?:-v?|--volume) (?!{_OTHER_VOLUME})['"]?\.?/?([^\s:]{{,99}}?)/?:(/[\w/-]{{1,99}})[\s"']""")
 
 
 def find_data_folders(project: Project, code: str) -> list[str]:
@@ -68,7 +67,9 @@ def _guess_folders(project: Project, plan: Plan) -> tuple[list[str], str]:
     if "php" in plan.app:
         guess += [path for path in written_folders(project.names, plan.app["php"]) if path.split("/")[0] not in guess]
     if plan.has_own_image:
-        guess = _MOUNT.findall(project.read_all(MANUALS)) or guess
+        code_folders = {name.partition("/")[0] for name in ("", *project.sources)}
+        mounts = _MOUNT.findall(project.read_all(MANUALS))
+        guess = [target for source, target in mounts if source.partition("/")[0] not in code_folders] or guess
     writers = [*filter(_WRITING_LIBRARY.fullmatch, sorted(project.dependencies)), *project.search(_UPLOAD_CODE)]
     doubt = find_write(project) or (f"{writers[0]} may store files." if writers else "")
     return guess, doubt or ("The image does not declare its volumes." if guess and plan.has_own_image else "")
@@ -78,7 +79,8 @@ def plan_uploads(project: Project, plan: Plan) -> None:
     """Keep the folders that a program writes to, at their usual paths. The volumes that it has are among them."""
     volumes = [path for path, kind in plan.app.get("volumes", {}).items() if kind == "shared"]
     guess, doubt = (volumes, "") if volumes else _guess_folders(project, plan)
-    if plan.database == SQLITE:
+    paths = re.findall(r"(/[\w/-]{1,99})/[\w.-]+\.(?:db|sqlite)", str((plan.image_variables, plan.environment)))
+    if plan.database == SQLITE and {re.sub("^/+", "/", path) for path in paths}.isdisjoint(volumes):
         doubt = "Servers cannot share SQLite, so only one runs the site, and one of its folders must keep that file."
     folders = list(dict.fromkeys((*volumes, *plan.choose_folders(guess, doubt))))
     for folder in folders:
@@ -90,7 +92,7 @@ def plan_uploads(project: Project, plan: Plan) -> None:
     if plan.database != SQLITE:
         plan_single_instance(plan, folders)
         return
-    # SQLite would be damaged in a shared folder.
+    plan.assumed.append("One server runs the site, because SQLite would be damaged in a shared folder.")
     plan.layers.pop("uploads", None)
     local_volumes = {path: kind.replace("shared", "local") for path, kind in plan.app.get("volumes", {}).items()}
     plan.app |= {"volumes": local_volumes, "local": plan.app.get("files", [])}

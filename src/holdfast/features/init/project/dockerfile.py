@@ -17,7 +17,7 @@ from holdfast.features.init.project.folder import (
     Question,
     read_project,
 )
-from holdfast.features.init.project.processes import find_ports, guess_port, read_procfile
+from holdfast.features.init.project.processes import find_ports, follow_scripts, guess_port, read_procfile
 from holdfast.features.init.project.program import plan_program
 
 _FILE_NAME = re.compile(r"([\w.-]+/){0,3}(?i:(Docker|Container)file([._-][\w.-]+)?|[\w.-]+\.Dockerfile)")
@@ -74,7 +74,7 @@ def _read_dockerfile(project: Project, name: str) -> Dockerfile:
         fault = f"its base image {base} depends on an ARG without a default"
     elif DEVELOPMENT_NAME.search(name.replace("_", "-")) or _is_for_development(stage):
         fault = "it is meant for development"
-    elif not stage.base or _SERVICE_IMAGE.fullmatch(stage.base):
+    elif not stage.base or _SERVICE_IMAGE.fullmatch(stage.base) or re.search("worker|celery|cron|export", name):
         fault = "it builds no web application"
     elif _speaks_fastcgi(stage) and "nginx" not in project.read_scripts([name]):
         fault = "its image speaks FastCGI instead of HTTP"
@@ -126,20 +126,19 @@ def plan_dockerfile(project: Project, plan: Plan) -> None:
     add_stage(plan, stage)
     has_server = stage.command or _WEB_SERVER_IMAGE.search(stage.base) or "/" in stage.base
     doubt = "" if has_server and "help" not in stage.find_last("CMD") else "The image starts no server by itself."
-    if command := plan.choose_command("", doubt):
+    procfile = read_procfile(project)
+    guess = "" if has_server else procfile.get("web", "")
+    if command := plan.choose_command(guess, "" if guess else doubt):
         plan.app["command"] = command
     start = read_start(project, stage, f"{stage.command} {command}")
-    procfile = read_procfile(project)
     if re.search("Procfile|foreman|honcho", start):
         start, procfile = start + read_start(project, stage, " ".join(procfile.values())), {}
     plan.obstacles += find_image_faults(project, f"{recipe}\n{start}")
     _plan_port(project, plan, stage, start)
-    if stage.command and procfile.pop("web", ""):
-        plan.assumed.append("The image's own command counts, instead of `web` in the Procfile.")
     ignores_commands = stage.find_last("ENTRYPOINT") and not stage.find_last("CMD") and "$@" not in start
-    if procfile.keys() - {"release"} and ignores_commands:
+    if procfile.keys() - {"web", "release"} and ignores_commands:
         plan.obstacles.append("The image's ENTRYPOINT gets the workers' commands as arguments. Make it a CMD.")
-    plan_program(project, plan, procfile, start)
+    plan_program(project, plan, {name: line for name, line in procfile.items() if name != "web"}, start)
 
 
 def read_start(project: Project, stage: Stage, command: str) -> str:
@@ -147,19 +146,22 @@ def read_start(project: Project, stage: Stage, command: str) -> str:
     words = set(re.split(r"[\s/]", command)) - {"", "."}
     copies = (each.args for each in stage.instructions if each.name in ("COPY", "ADD"))
     words |= {posixpath.basename(paths[0]) for paths in copies if posixpath.basename(paths[-1]) in words}
-    start = f"{command}\n{project.read_scripts(name for name in project.names if posixpath.basename(name) in words)}"
-    if re.search(r"\b(npm|pnpm|yarn|bun)\b", start):
-        start += "".join(f"\n{text}" for name, text in project.scripts.items() if name.removeprefix("pre") in start)
-    return start
+    return follow_scripts(project, command, (name for name in project.names if posixpath.basename(name) in words))
+
+
+def find_fixed_debug(project: Project) -> str:
+    """Return a clause on Django's settings if no variable can switch DEBUG off; otherwise ""."""
+    files = project.find(r"(?!.*holdfast).*settings.*\.py") if "django" in project.dependencies else []
+    settings = project.read_scripts(files)
+    is_on = len(files) == 1 and re.findall(r"(?m)^ *DEBUG *= *(\w+)", settings) == ["True"]
+    is_fixed = is_on and "import *" not in settings and "SETTINGS_MODULE" not in project.read_all(".*Dockerfile")
+    return f"{files[0]} always sets DEBUG, which shows visitors the code" if is_fixed else ""
 
 
 def find_image_faults(project: Project, recipe: str) -> Iterator[str]:
     """Yield why an image is not ready for production. ``recipe`` is its Dockerfile with all that it starts."""
-    files = project.find(r".*settings.*\.py") if "django" in project.dependencies else []
-    settings = project.read_scripts(files)
-    is_fixed = len(files) == 1 and "import *" not in settings and "DJANGO_SETTINGS_MODULE" not in recipe
-    if is_fixed and re.findall(r"(?m)^ *DEBUG *= *(\w+)", settings) == ["True"]:
-        yield f"{files[0]} always sets DEBUG, which shows visitors the code. Change that, or use --kind django."
+    if fault := find_fixed_debug(project):
+        yield f"{fault}. Change that, or use --kind django."
     has_assets = "rails" in project.dependencies and project.find("app/assets/.*")
     compiles_live = "assets.compile = true" in project.read_scripts(["config/environments/production.rb"])
     scripts = project.read_scripts(re.findall(r"[\w./-]+", recipe))
@@ -169,6 +171,8 @@ def find_image_faults(project: Project, recipe: str) -> Iterator[str]:
 
 def _choose_dockerfile(project: Project, plan: Plan) -> Dockerfile:
     usable = [dockerfile for dockerfile in list_dockerfiles(project) if not dockerfile.fault]
+    # Others build packages or tools.
+    usable = [each for each in usable if each.stage.list_words("EXPOSE") or "/" not in each.name] or usable
     names, doubt = [dockerfile.name for dockerfile in usable], ""
     is_alone = len(set(map(posixpath.dirname, names))) == 1
     if len(names) > 1 and (_rank(names[0]) == _rank(names[1]) or (not is_alone and "/" in names[0])):

@@ -44,9 +44,10 @@ MANIFESTS = (
     r"|go\.mod|pom\.xml|build\.gradle(\.kts)?|mix\.exs|[\w.-]+\.(csproj|gemspec)"
 )
 # Where a project says how to run it.
-MANUALS = r"(?i)(readme|install)[\w.]*|(\w+/)?(docker-)?compose[\w.-]*\.ya?ml"
+MANUALS = r"(?i)(readme|install)[\w.]*|((docker|deploy\w*)/)?(docker-)?compose[\w.-]*\.ya?ml"
 # Code that a developer runs, and the site does not.
-_TOOL_FILE = re.compile(r"(?i)(.*/)?(scripts?|tools?|tasks|cli|commands|seeds?|gulpfile)[/.]|.*\.config\.\w+$")
+_TOOL_NAME = r"scripts?|tools?|tasks|cli|commands|console|docker|seed(er)?s?|setup|gulpfile|test_\w+|\w+\.init"
+_TOOL_FILE = re.compile(rf"(?i)(.*/)?({_TOOL_NAME})[/.]|.*\.config\.\w+$")
 # The files of languages whose dependencies `init` cannot read.
 UNKNOWN_CODE = r".*\.(c|cgi|clj|cpp|cr|dart|erl|hs|lua|ml|nim|pl|scala|swift|zig)"
 SOURCE_FILES = (

@@ -71,8 +71,8 @@ def plan_go(project: Project, plan: Plan) -> None:
     add_assets(project, toolchain)
     module = re.search(r"""(?m)^module\s+"?(?:\S*?/)??([\w.-]+)(?:/v\d+)?"?\s*$""", text)
     programs = [posixpath.basename(folder) or (module[1] if module else "") for folder in folders]
-    is_unclear = len(programs) > 1 or project.needs("cobra|urfave|kong|kingpin")
-    guess = min(programs, key=lambda name: not re.search("web|serve|api", name), default="")
+    guess, *others = [name for name in programs if re.search("web|serve|api", name)] or programs or [""]
+    is_unclear = others or project.needs("cobra|urfave|kong|kingpin")
     plan_language(project, plan, toolchain, guess, "It has several programs or subcommands." if is_unclear else "")
 
 

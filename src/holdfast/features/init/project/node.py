@@ -45,7 +45,7 @@ _SERVER_PACKAGE = re.compile(
 )
 _SERVES = re.compile(r"createServer\(|(Bun|Deno)\.serve\(|\.listen\((\d|(?i:[\w.]*port))")
 _OTHER_CODE = rf"{UNKNOWN_CODE}|.*\.(py|rb|php|go|rs|exs?|java|kt|cs)|_config\.yml|hugo\.\w+"
-_OWN_OUTPUT = re.compile(r"\b(outDir|outputDir|root|output)\s*:|--out|--dist-dir|BUILD_PATH")
+_OWN_OUTPUT = re.compile(r"""\b(?:outDir|outputDir|output(?!: .static))\s*:(?: ['"](?:\./)?([\w-]+)['"])?|--out""")
 _ROUTER = re.compile(r"react-router(-dom)?|vue-router|@angular/router|@tanstack/\w+-router|@solidjs/router|wouter")
 
 
@@ -139,8 +139,8 @@ def plan_node(project: Project, plan: Plan) -> None:
     plan.exclude += ["/.next"] if "next" in project.dependencies else []
     command = _find_command(project, name)
     script = project.scripts["start"] if command.endswith(" run start") else command
-    is_doubtful = DEVELOPMENT_COMMAND.search(script) or re.search(r"--env-file[= ]", script)
-    plan_language(project, plan, toolchain, command, "The start script is for development." if is_doubtful else "")
+    is_unfit = DEVELOPMENT_COMMAND.search(script) or re.search(r"--env-file[= ]", script)
+    plan_language(project, plan, toolchain, "" if is_unfit else command)
     commands = str([plan.app.get(option) for option in ("command", "before_release", "workers")])
     if not toolchain.base:
         plan.app["packages"].append("npm" if re.search(r"\bnp[mx] ", commands) else "nodejs")
@@ -160,7 +160,7 @@ def _find_command(project: Project, manager: str) -> str:
     name = next((name for name in ("start:prod", "start") if name in project.scripts), "")
     match = _NODE_SCRIPT.fullmatch(project.scripts.get(name, ""))
     if match and f"pre{name}" not in project.scripts:
-        return f"node {match[1]}"
+        return re.sub(r" --env-file[= ]\S+", "", f"node {match[1]}")
     if name:
         return f"{manager} run {name}"
     if server := next((command for package, command in _BUILT_SERVERS.items() if package in project.packages), ""):
@@ -189,8 +189,12 @@ def plan_static(project: Project, plan: Plan) -> None:
     builds, doubt = list(list_asset_builds(project)), ""
     folder = next((folder for folder, names in _BUILDERS.items() if builds and names & project.packages), "")
     settings = project.read_all(r"[\w.]*(config|eleventy)\.[cm]?[jt]s|package\.json")
-    if builds and (not folder or _OWN_OUTPUT.search(settings)):
+    # A committed result also shows where the build writes.
+    outputs = set(_OWN_OUTPUT.findall(settings)) or {folder or ("dist" if "dist/index.html" in project.names else "")}
+    if builds and (len(outputs) > 1 or "" in outputs or re.search(r"\broot\s*:|--dist-dir|BUILD_PATH", settings)):
         doubt = "The build's output folder is unknown."
+    elif builds:
+        folder = outputs.pop()
     if re.search(r"""\bproxy"?: ?["{]""", settings):
         doubt = f"{doubt} In development, a proxy passes requests to a backend, which a static site lacks.".lstrip()
     guess = folder or ("dist" if builds else _find_pages(project) or ".")

@@ -184,6 +184,7 @@ def plan_php(project: Project, plan: Plan) -> None:
     if "vendor/autoload.php" in project.names:
         plan.app["install"] = False
     builds = list(list_asset_builds(project))
+    builds += ["php bin/console asset-map:compile"] if "importmap.php" in project.names else []
     if not all(command.startswith("npm ") for command in builds):
         # By itself, a release uses only Debian's npm, and only in the top folder.
         composer = [_COMPOSER_INSTALL] if "composer.json" in project.names and "install" not in plan.app else []
@@ -194,8 +195,6 @@ def plan_php(project: Project, plan: Plan) -> None:
         # The code is read-only. Each server gives the application a /tmp of its own.
         plan.environment |= {"APP_ENV": "prod", "APP_CACHE_DIR": "/tmp/cache", "APP_LOG_DIR": "/tmp/log"}  # noqa: S108
         plan.secrets.append("APP_SECRET")
-    if "importmap.php" in project.names:
-        plan.obstacles.append("Add the command that compiles the assets to `build`: bin/console asset-map:compile")
     plan_program(project, plan, _read_other_processes(project), "")
     # Its folders stay in the release, which provides their .htaccess files.
     plan.exclude.clear()

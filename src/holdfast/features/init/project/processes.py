@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 
 from holdfast.features.init.development import DEVELOPMENT_COMMAND
@@ -11,8 +11,11 @@ from holdfast.features.init.project.folder import Plan, Project, Question
 
 # Heroku's own pattern for a line of a Procfile.
 _PROCESS = re.compile(r"(?m)^\ufeff?([A-Za-z0-9_-]+)[ \t]*:[ \t]*(\S(?:.*\S)?)")
-# These processes are started by hand.
-_INTERACTIVE_NAMES = ("console", "rake", "shell")
+# These processes are started by hand, or Holdfast has its own.
+_UNUSED_PROCESS = re.compile(r"console|rake|shell|redis|.*[_-]web")
+# The libraries for background jobs, with their workers' command if that is the same in all projects.
+_QUEUES = {"sidekiq": "bundle exec sidekiq", "delayed_job_active_record": "bundle exec rake jobs:work"}
+_QUEUES |= dict.fromkeys(("celery", "django-rq", "rq", "dramatiq", "huey", "resque", "delayed_job"), "")
 # A script that names one of these waits for a database or a cache.
 _STORE_PORTS = ("3306", "5432", "6379", "27017")
 DEFAULT_PORT = 8000
@@ -52,6 +55,17 @@ def read_procfile(project: Project) -> dict[str, str]:
     return dict(_PROCESS.findall(project.read("Procfile")))
 
 
+def follow_scripts(project: Project, command: str, files: Iterable[str]) -> str:
+    """Return a command with its ``files``, the scripts of package.json that these run, and their helpers."""
+    start, scripts = f"{command}\n{project.read_scripts(files)}", ""
+    calls = " ".join(re.findall(r"\b(?:npm|pnpm|yarn|bun) .*", start))
+    for _ in range(3):
+        words = set(re.findall(r"[\w:./-]+", f"{calls} {scripts}"))
+        scripts = "\n".join(text for key, text in project.scripts.items() if {key, key.removeprefix("pre")} & words)
+    helpers = sorted(word for word in words if "scripts/" in word or word.endswith(".sh"))
+    return f"{start}\n{scripts}\n{project.read_scripts(helpers)}"
+
+
 def find_ports(start: str) -> list[int]:
     """Return the ports that a command, with its scripts, tells a server to listen on."""
     return [int(port) for port in _PORT_IN_COMMAND.findall(start) if port not in _STORE_PORTS]
@@ -71,7 +85,7 @@ def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], sta
     for name, command in procfile.items():
         if name in ("web", "release"):
             plan.app["command" if name == "web" else "before_release"] = command
-        elif name not in _INTERACTIVE_NAMES:
+        elif not _UNUSED_PROCESS.fullmatch(name):
             single = {"single": True} if _SCHEDULER.search(f"{name} {command}") else {}
             workers[slugify(name) or "worker"] = {"command": command} | single
         if DEVELOPMENT_COMMAND.search(command):
@@ -80,10 +94,13 @@ def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], sta
         plan.found.append(f"A Procfile with {', '.join(procfile)}.")
     if workers:
         plan.app["workers"] = workers
-    queue = project.needs("celery|(django-)?rq|dramatiq|huey|sidekiq|resque|delayed_job")
-    has_workers = plan.app.get("workers") or re.search("supervisor|s6-|Procfile|foreman|honcho|worker", start)
-    if queue and not has_workers:
-        plan.obstacles.append(f"Nothing would run the jobs of {queue}. Add a line `worker: COMMAND` to the Procfile.")
+    if plan.app.get("workers") or re.search(r"supervisor|s6-|Procfile|foreman|honcho|(?<![\w-])worker\b", start):
+        return
+    queue = project.needs("|".join(_QUEUES))
+    doubt = f"Nothing would run the jobs of {queue}." if queue and not _QUEUES[queue] else ""
+    question = Question("worker", "Which command runs its jobs, or none?", _QUEUES.get(queue, "none"), doubt)
+    if (command := plan.choose(question)) not in ("", "none"):
+        plan.app["workers"] = {"worker": {"command": command}}
 
 
 def plan_migration(project: Project, plan: Plan, start: str) -> None:
@@ -104,11 +121,15 @@ def _guess_migration(project: Project, plan: Plan, start: str) -> tuple[str, str
     files = [] if project.needs(".*alembic") else project.search(_CREATES_TABLES)
     for path in map(PurePosixPath, files[:20]):
         is_used = path.stem in f"index __init__ {start}" or re.search(_IMPORT + re.escape(path.stem), project.code)
-        if path.suffix in _INTERPRETERS and not (is_used or commands):
+        if path.suffix in _INTERPRETERS and not (is_used or commands or "\nnamespace " in project.sources[str(path)]):
             doubt = "" if path.stem == "migrate" else f"Nothing seems to run {path}, which creates tables."
             return f"{_INTERPRETERS[path.suffix]} {shlex.quote(str(path))}", doubt
     if commands:
-        is_unproven = plan.has_own_image and "DatabaseTasks.migrate" not in project.code
+        # These frameworks bring their tool along. It is on the PATH, unless the image's own command needs help, too.
+        has_tool = re.search("manage|rails|php", commands[0]) and not re.search("env/bin/|(uv|poetry) run ", start)
+        is_unproven = plan.has_own_image and not has_tool
         return commands[0], "The image does not seem to migrate, and may lack the tool." if is_unproven else ""
     is_automatic = files and not any(_MANUAL_STEP.search(project.sources[file]) for file in files)
-    return "", "" if is_automatic or project.needs(".*(flyway|liquibase).*") else "No code seems to make tables."
+    dumps = [name for name in project.find(r".*\.sql")[:20] if "create table" in project.read(name).lower()]
+    doubt = "No code seems to make tables." + (f" `holdfast app import` can load {dumps[0]}." if dumps else "")
+    return "", "" if is_automatic or project.needs(".*(flyway|liquibase).*") else doubt

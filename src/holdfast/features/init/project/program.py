@@ -40,9 +40,14 @@ def plan_program(project: Project, plan: Plan, procfile: Mapping[str, str], star
     needs = dict.fromkeys((*names, *plan.image_variables), Need.OPTIONAL) | needs
     if "config/credentials.yml.enc" in project.names and re.search(r"\.credentials|master_key = t", project.code):
         needs["RAILS_MASTER_KEY"] = Need.UNPROVEN
-    if project.find(r"(.*/)?resources/(config/)?application-(prod|postgres|mysql|maria)\w*\.\w+"):
-        needs["SPRING_PROFILES_ACTIVE"] = Need.REQUIRED
     plan_database(project, plan, guess_database(project, plan, needs))
+    words = {"postgres": "prod|postgres", "mariadb": "prod|mysql|maria"}.get(plan.database, "prod")
+    profiles = re.findall(rf"main/resources/(?:config/)?application-((?:{words})\w*)\.", " ".join(project.sources))
+    # A list of active profiles may have others that must stay.
+    if len(profiles) == 1 and not re.search(r"active[=:].{,80},", project.code):
+        plan.environment["SPRING_PROFILES_ACTIVE"] = profiles[0]
+    elif profiles:
+        needs["SPRING_PROFILES_ACTIVE"] = Need.REQUIRED
     if "database" in plan.layers and not _DEMANDS_TLS.search(project.code):
         plan.app["database_tls"] = False
     plan_procfile(project, plan, procfile, start)

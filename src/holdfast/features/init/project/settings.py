@@ -8,11 +8,13 @@ from collections.abc import Iterator, Mapping
 from holdfast.common.errors import UsageError
 from holdfast.config.fields import IMAGE_VARIABLE
 from holdfast.config.validation.plain_secrets import has_secret, is_secret
+from holdfast.engines.app.weaknesses import is_for_development
 from holdfast.features.init.development import LOCAL_ADDRESS
 from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question
 from holdfast.features.init.project.stores import SQLITE, plan_urls, select_database
 from holdfast.features.init.project.variables import (
     Need,
+    connect_urls,
     connect_variables,
     describe_missing_parts,
     is_store_variable,
@@ -26,6 +28,10 @@ _HIDDEN_SETTINGS = re.compile(
     r'|@Value\("\$\{[\w.-]{,99}(secret|key|password)\}|BaseSettings\)|envy::|(LookupEnv|env::var)\(\w'
 )
 _DATABASE_PATH = re.compile(r"(\w+_)?(DB|DATABASE|SQLITE)_(FILE\w*|PATH|DIR|UR[IL])")
+# A short word or number that is no placeholder, and nothing for development.
+_PLAIN_VALUE = re.compile(r"(?i)(?!.*(your|xx|change|dev|test|ample|local|debug|mock))[\w-]{1,20}")
+# A site serves its pages without the services that these variables are about.
+_SIDE_SERVICE = re.compile(r"(?!.*(ADMIN|AUTH_)).*(MAIL|SMTP|SENDGRID|LDAP|SENTRY|ANALYTICS|CAPTCHA|MEMCACHE|SKIP_)")
 _SAMPLE_WORD = "[._-](dist|example|sample|template)"
 _CONFIGURATION = r"(.*/)?(config|resources)/(application|default|production|config|settings)\.(ya?ml|json|properties)"
 
@@ -35,9 +41,10 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
 
     Raises UsageError.
     """
-    needs, words = dict(needs), _read_answer(plan)
+    needs, words, examples = dict(needs), _read_answer(plan), read_examples(project)
     selectors = [] if is_connected else select_database(project, plan, needs)
-    unset_names = connect_variables(plan, needs, read_examples(project))
+    connect_urls(project, plan, needs)
+    unset_names = connect_variables(plan, needs, examples)
     plan_urls(project, plan, needs)
     # An image's own values stay, unless they are a developer's. Its passwords are the same for all its users.
     for name, value in plan.image_variables.items():
@@ -46,11 +53,13 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
             needs[name] = Need.REQUIRED if is_secret(name, value) else needs[name]
     if plan.database == SQLITE:
         paths = filter(_DATABASE_PATH.fullmatch, unset_names - plan.image_variables.keys())
-        needs |= {name: Need.UNPROVEN for name in paths if needs[name] is Need.OPTIONAL}
-    names = sorted(unset_names.difference(selectors))
-    required = [name for name in names if needs[name] is Need.REQUIRED]
+        needs |= {name: Need.UNPROVEN for name in paths if needs[name] is not Need.REQUIRED}
     # A store that is connected one way needs no other.
-    unproven = [name for name in names if needs[name] is Need.UNPROVEN and not is_store_variable(plan, name)]
+    unset_names -= {name for name in needs if needs[name] is not Need.REQUIRED and is_store_variable(plan, name)}
+    names = [name for name in sorted(unset_names.difference(selectors)) if not _set_value(project, plan, name, needs)]
+    needs |= {name: Need.FEATURE for name in names if needs[name] is Need.UNPROVEN and _SIDE_SERVICE.match(name)}
+    required = [name for name in names if needs[name] is Need.REQUIRED]
+    unproven = [name for name in names if needs[name] is Need.UNPROVEN]
     gaps = [f"It seems to require {', '.join(required)}."] if required else []
     gaps += [f"{name} must be its word for {plan.database}." for name in selectors]
     doubts = [f"It has no default for production for {', '.join(unproven)}."] if unproven else []
@@ -59,7 +68,11 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
     gaps += [] if is_connected or "php" in plan.app else describe_missing_parts(plan, "cache", needs)
     plan.obstacles += [] if is_connected else describe_missing_parts(plan, "database", needs)
     text = "Which variables does it need (NAME=VALUE, or NAME for a secret)?"
-    plan.choose(Question("env", text, " ".join(required) if gaps else "none", " ".join(gaps + doubts)))
+    offers = {name: f"{name}={examples[name]}" for name in names if _is_plain(name, examples.get(name, ""))}
+    guess = [offers.get(name, name) for name in (*required, *unproven) if name in offers or name in required]
+    plan.choose(Question("env", text, shlex.join(guess) or ("" if gaps else "none"), " ".join(gaps + doubts)))
+    if unset := ", ".join(name for name in names if needs[name] is Need.FEATURE):
+        plan.to_do.append(f"These have no value. Give those that you need with --env or `secret set`: {unset}.")
     if gaps and "none" not in words:
         plan.environment |= {name: f"@@{name}@@" for name in required}
         plan.obstacles += [f"{gap} Add --env for that, or --env none." for gap in gaps if "env" in plan.answers]
@@ -83,6 +96,25 @@ def _read_answer(plan: Plan) -> list[str]:
     if "DATABASE_URL" in plan.environment and "database" not in plan.layers:
         plan.app["database"] = "none"
     return words
+
+
+def _set_value(project: Project, plan: Plan, name: str, needs: Mapping[str, Need]) -> bool:
+    """Switch a debug mode off, or set a variable as Heroku's app.json says. Return whether it has a value now."""
+    section = project.read_json("app.json").get("env")
+    entry = section.get(name, "") if isinstance(section, dict) else ""
+    value = str(entry.get("value", "") if isinstance(entry, dict) else entry)
+    if is_for_development(name, "true") and needs[name] is Need.REQUIRED:
+        plan.environment[name] = "False" if project.find(r".*settings.*\.py") else "false"
+    elif isinstance(entry, dict) and entry.get("generator"):
+        plan.secrets.append(name)
+    elif _is_plain(name, value):
+        plan.environment[name] = value
+    return name in plan.environment or name in plan.secrets
+
+
+def _is_plain(name: str, value: str) -> bool:
+    is_personal = is_secret(name, "any value") or name.endswith(("ID", "USER", "NAME", "HOST", "DEBUG"))
+    return bool(_PLAIN_VALUE.fullmatch(value)) and not is_personal
 
 
 def _list_hidden_settings(project: Project, plan: Plan) -> Iterator[str]:

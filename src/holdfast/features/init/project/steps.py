@@ -28,7 +28,7 @@ from holdfast.features.init.planning.first_file import (
     lab_servers,
 )
 from holdfast.features.init.project.django import find_django_script, plan_django
-from holdfast.features.init.project.dockerfile import list_dockerfiles, plan_dockerfile
+from holdfast.features.init.project.dockerfile import find_fixed_debug, list_dockerfiles, plan_dockerfile
 from holdfast.features.init.project.folder import Plan, Project, read_project
 from holdfast.features.init.project.languages import JAVA_MANIFEST, plan_go, plan_java, plan_ruby
 from holdfast.features.init.project.node import is_static, plan_node, plan_static
@@ -69,7 +69,9 @@ def _has_file(pattern: str) -> Callable[[Project], list[str]]:
 
 _PLANNERS = {
     ProjectKind.DOCKERFILE: _Planner(
-        plan_dockerfile, lambda project: any(not each.fault for each in list_dockerfiles(project))
+        plan_dockerfile,
+        lambda project: any(not each.fault for each in list_dockerfiles(project)),
+        lambda project: not (find_django_script(project) and find_fixed_debug(project)),
     ),
     ProjectKind.WORDPRESS: _Planner(plan_wordpress, _has_file(r"wp-settings\.php|wp-content/(themes|plugins)/.*")),
     ProjectKind.LARAVEL: _Planner(plan_laravel, _has_file("artisan"), _has_file(r"composer\.json")),
@@ -127,7 +129,8 @@ def recognise_project(file: Path, wanted_kind: ProjectKind | None) -> tuple[Proj
 
 
 def _list_unused_dockerfiles(project: Project) -> list[str]:
-    return [f"{each.name} is not used, because {each.fault}." for each in list_dockerfiles(project) if each.fault]
+    faults = {each.name: each.fault or find_fixed_debug(project) for each in list_dockerfiles(project)}
+    return [f"{name} is not used, because {fault}." for name, fault in faults.items() if fault]
 
 
 def plan_project(project: Project, kind: ProjectKind, addresses: tuple[str, ...], answers: Mapping[str, str]) -> Plan:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from holdfast.core.contract.templates import render
 from holdfast.features.init.planning.first_file import add_stamp
 from holdfast.features.init.project.folder import IMAGE_FILE, Plan, Project
-from holdfast.features.init.project.processes import DEFAULT_PORT, guess_port, read_procfile
+from holdfast.features.init.project.processes import DEFAULT_PORT, follow_scripts, guess_port, read_procfile
 from holdfast.features.init.project.program import plan_program
 
 _LOOPBACK = re.compile(r"""(\.listen|ListenAndServe)\([^)]{,80}['"](localhost|127\.0\.0\.1)[:'"]""")
@@ -63,11 +63,9 @@ def plan_language(project: Project, plan: Plan, toolchain: Toolchain, command: s
     if "web" in procfile:
         command, doubt = procfile["web"], ""
     elif not command:
-        doubt = "Nothing says how the web server starts. It must listen on 0.0.0.0 and $PORT."
+        doubt = "Nothing says how the web server starts in production. It must listen on 0.0.0.0 and $PORT."
     command = plan.choose_command(command, doubt)
-    script_names = re.findall(r"[\w:./-]+", command)
-    scripts = (project.scripts.get(prefix + name, "") for name in script_names for prefix in ("", "pre"))
-    start = "\n".join((command, *scripts, project.read_scripts(script_names)))
+    start = follow_scripts(project, command, re.findall(r"[\w:./-]+", command))
     plan_program(project, plan, procfile, start)
     plan.app["command"] = command
     port, port_doubt = guess_port(project, start, is_given="web" in procfile)

@@ -15,16 +15,18 @@ _NAME = r"\b[A-Z][A-Z0-9_]{1,80}\b"
 _READ = re.compile(
     r"""(?:\benv\.(?<!meta\.env\.)|meta\.env\.(?=VITE_|PUBLIC_)|%env\((?:\w{1,12}:){,3}"""
     r"""|(?:[eE]nv|ENV|(?<!app\.)[cC]onfig(?!\[))\w{,12}(?:[.:]{1,2}\w{1,20}!?)?[(\[:]\s{,40}['"]"""
-    r"""|(?:\benv|\bEnv\w{1,60}|&str) {,40}= ?"|\b(?=\w{,40}(?:DATABASE|REDIS)_URL\b|\w{2,80}: (?:z|Joi)\.))"""
+    r"""|(?:\benv|\bEnv\w{1,60}|&str) {,40}= ?"|"""
+    r"""\b(?=\w{,40}(?:DATABASE|REDIS)_URL\b(?! = ['"])|\w{2,80}: (?:z|Joi)\.))"""
     f"({_NAME})"
 )
-_DEVELOPERS_SETTINGS = re.compile(r"(?i)(config|setting|environment|application)s?[/._-](dev|test|local)\w*\.")
+_DEVELOPERS_CODE = re.compile(r"(?i)(config|setting|environment|application)s?[/._-](dev|test|local)\w*\.|^scripts/")
 _UNPACKED = re.compile(r"\{([^{}]{1,2000})\} = process\.env\b")
 _DOCUMENTED = re.compile(rf"""(?m)(?:(?:-e|--env|export|:set) ['"]?|^ {{2,12}}(?:- )?)({_NAME})[=:]""")
 # These patterns are applied to short excerpts: a file's name, and a variable's line with § for its name.
 _DEFAULT = re.compile(
     r"""\(['"]§['"],\s*(?!(?!default)\w+=|\s|\))|§['"\])]*\s*(\|\||\?[?:]|or\b)|fetch\(.§.\) (\{|do)|§=\S"""
     r"|§.\] = |§.*(\n\s*\..*)*(?i:default|optional|unwrap_or|\.ok\()"
+    r"|§: z\.\w+\(\n(?! *[A-Z_]+:)|§: Joi(?!.*(\n\s*\..*)*required)"
     r"|\{§(-|:(?!\?))|:.*(?i:default|bool).*§|§.*\n.*(Option<|: bool)"
 )
 _COMPLAINT = re.compile(
@@ -43,6 +45,9 @@ _STRICT_READ = re.compile(
 )
 # Without such a variable, a program may lack a login, an address or its tables.
 _IMPORTANT_NAME = re.compile(r"(_UR[IL]|_DSN|_HOST(NAME)?|_DOMAIN|_ENDPOINT|CLIENT_ID)$|MIGRAT")
+# These matter even if a project's own list of variables leaves them out.
+_VITAL_NAME = re.compile(r"ADMIN|ENCRYPT|JWT|(?<!O)AUTH_|MONGO|MIGRAT|^PASSWORD")
+_STORE_URL = re.compile(rf"""({_NAME})[ '",:=|?)]{{1,9}}(?:default=.)?(postgres|mysql|sqlite|redis)[\w+]{{,20}}://""")
 _MAX_EXCERPTS = 30
 # Patterns for the variables that programs commonly read, with the cluster's variable of the same meaning.
 _CACHE_VARIABLES = {
@@ -51,7 +56,7 @@ _CACHE_VARIABLES = {
     r"REDIS_PORT": "CACHE_PORT",
     r"REDIS_PASS(WORD)?": "CACHE_PASSWORD",
 }
-_DATABASE_PREFIX = r"(POSTGRES(QL)?_|PG_?|MYSQL_?|DB_|DATABASE_|SQL_|SPRING_DATASOURCE_)(SERVICE_)?"
+_DATABASE_PREFIX = r"(POSTGRES(QL)?_|PG_?|MYSQL_?|DB_?|DATABASE_|SQL_|SPRING_DATASOURCE_)(SERVICE_)?"
 DATABASE_VARIABLES = {
     rf"{_DATABASE_PREFIX}(URL|URI|DSN|CONNECTION_STRING)|SQLALCHEMY_DATABASE_URI": "DATABASE_URL",
     "DIRECT_(DATABASE_)?URL|DATABASE_CONNECTION": "DATABASE_URL",
@@ -65,7 +70,7 @@ _STORE_VARIABLES = {"database": DATABASE_VARIABLES, "cache": _CACHE_VARIABLES}
 # Keys that only the application itself uses, so that any random value will do.
 _OWN_SECRET = re.compile(
     r"((ACCESS|APP|AUTH|BETTER|COOKIE|CSRF|DJANGO|FLASK|JWT|NEXTAUTH|REFRESH|SESSION|TOKEN)_){,3}SECRET(_KEY(_BASE)?)?"
-    r"|(APP|SESSION)_KEY"
+    r"|(APP|JWT|SESSION)_KEY|(COOKIE|JWT|SESSION)_[A-Z]+_SECRET|\w+_PASSWORD_SALT"
 )
 _OWN_URL = re.compile(
     r"(NEXT_PUBLIC_)?(APP|(BETTER_|NEXT)?AUTH|BASE|PUBLIC|ROOT|SITE)_URL|SITE_ROOT|ORIGIN|\w*CSRF_TRUSTED_ORIGINS"
@@ -74,14 +79,15 @@ _OWN_DOMAIN = re.compile(r"((APP|DEFAULT|SITE)_)?DOMAIN|PHX_HOST")
 # Holdfast or a request sets these, or they describe the developer's computer.
 _NOT_ASKED = re.compile(
     r"HOST(NAME)?|PORT|PATH(_INFO)?|HOME|PWD|QUERY_STRING|SCRIPT_NAME|(HTTP|REQUEST|REMOTE)_\w+"
-    r"|\w+_ENV|(\w+_)?(TEST|DEV|COMPOSE|DOCKER)_\w+"
+    r"|\w+_ENV|(\w+_)?(TEST|E2E|DEV|OLD|COMPOSE|DOCKER)_\w+"
 )
 
 
 class Need(Enum):
-    """Whether a program needs a variable in production."""
+    """Whether a program needs a variable in production. One for a ``FEATURE`` can be set later."""
 
     OPTIONAL = auto()
+    FEATURE = auto()
     UNPROVEN = auto()
     REQUIRED = auto()
 
@@ -99,7 +105,7 @@ def read_examples(project: Project) -> dict[str, str]:
 
 def find_needs(project: Project, start: str = "") -> dict[str, Need]:
     """Return the variables of a project's code, samples and manuals, and of ``start``, the scripts that start it."""
-    texts = {file: text for file, text in project.sources.items() if not _DEVELOPERS_SETTINGS.search(file)}
+    texts = {file: text for file, text in project.sources.items() if not _DEVELOPERS_CODE.search(file)}
     texts["start.sh"] = start
     templates = "\n".join(text for file, text in texts.items() if file.endswith((".sh", "ml", ".properties")))
     names = find_variables("\n".join(texts.values())) | set(re.findall(rf"\$\{{?({_NAME})", templates))
@@ -118,8 +124,21 @@ def find_needs(project: Project, start: str = "") -> dict[str, Need]:
     declared |= {name for name in documented if excerpts[name] or name.startswith(f"{prefix}_")}
     declared -= {name for name in declared if re.match("POSTGRES_|MYSQL_|MARIADB_", name) and not excerpts[name]}
     needs = {name: _judge(name, excerpts[name], name in declared) for name in names | declared}
+    # Only a list that leaves them out, or their sheer number, shows that a program can do without these.
+    features = [name for name in needs if needs[name] is Need.FEATURE]
+    needs |= dict.fromkeys(features if not given_names and len(features) < 12 else (), Need.UNPROVEN)
     # What the user has set in .env stays on this computer.
-    return needs | {name: Need.UNPROVEN for name in own_values.keys() & names if needs[name] is Need.OPTIONAL}
+    return needs | {name: Need.UNPROVEN for name in own_values.keys() & names if needs[name] is not Need.REQUIRED}
+
+
+def connect_urls(project: Project, plan: Plan, names: Collection[str]) -> None:
+    """Lead the variables whose samples are URLs of a store to that store, unless it has the usual variable."""
+    text = project.read_all(f"{MANUALS}|{SAMPLE_ENV_FILE}") + project.code
+    schemes = {name: scheme for name, scheme in _STORE_URL.findall(text) if name in names}
+    for name, scheme in schemes.items():
+        layer, usual_name = ("cache", "REDIS_URL") if scheme == "redis" else ("database", "DATABASE_URL")
+        if layer in plan.layers and usual_name not in schemes and not re.search("TEST|SHADOW|DEV", name):
+            plan.environment.setdefault(name, f"@@{layer.upper()}_URL@@")
 
 
 def _judge(name: str, excerpts: Sequence[str], is_declared: bool) -> Need:
@@ -139,7 +158,9 @@ def _judge(name: str, excerpts: Sequence[str], is_declared: bool) -> Need:
         return Need.OPTIONAL
     if any(map(_STRICT_READ.search, reads)):
         return Need.REQUIRED
-    return Need.UNPROVEN if (is_declared and reads) or is_private or _IMPORTANT_NAME.search(name) else Need.OPTIONAL
+    if (is_declared and reads) or is_private or _IMPORTANT_NAME.search(name):
+        return Need.UNPROVEN if is_declared or _VITAL_NAME.search(name) else Need.FEATURE
+    return Need.OPTIONAL
 
 
 def connect_variables(plan: Plan, names: Iterable[str], examples: Mapping[str, str] | None = None) -> set[str]:
@@ -173,7 +194,8 @@ def connect_variables(plan: Plan, names: Iterable[str], examples: Mapping[str, s
 def is_store_variable(plan: Plan, name: str) -> bool:
     """Return whether a variable is about the cache, or about a database that the plan has."""
     is_for_database = re.search(r"(^|_)(DB|DATABASE|PG|POSTGRES|MYSQL|SQLITE)_(?!.*MIGRAT)", name)
-    return "REDIS_" in name or bool(is_for_database and "database" in plan.layers)
+    is_unused = plan.database == "sqlite" and name.endswith(("HOST", "USER", "PASSWORD"))
+    return "REDIS_" in name or bool(is_for_database and ("database" in plan.layers or is_unused))
 
 
 def _match_store_variables(plan: Plan, layer: str, names: Collection[str]) -> dict[str, str]:
@@ -207,4 +229,4 @@ def describe_missing_parts(plan: Plan, layer: str, names: Collection[str]) -> li
         return []
     references = [f"@@{layer.upper()}_URL@@"] if "HOST" in missing else [f"@@{kind}_{part}@@" for part in missing]
     options = " ".join(f"--env NAME={reference}" for reference in references)
-    return [f"No known variable gives it the {layer}'s {', '.join(missing).lower()}: use {options}."]
+    return [f"No known variable gives it the {layer}'s {', '.join(missing).lower()}. If it reads one: {options}"]
