@@ -142,6 +142,19 @@ def test_a_switchover_of_the_cache_fails_no_post_of_a_client_that_reconnects(sit
     assert {status for status, _ in results} == {200}
 
 
+def test_a_post_that_is_connecting_while_all_servers_fail_their_checks_waits_for_them(site):
+    """A pause holds up the checks of all servers, and a busy host is slow with its handshakes."""
+    site.ready()
+
+    def stall(host):
+        script = 'systemctl kill -s STOP "$@"; sleep 2; systemctl kill -s CONT "$@"'
+        site.inside(host, "sh", "-c", script, "stall", "app", "tlsproxy")
+
+    with ThreadPoolExecutor() as pool:
+        results = visit_during(lambda: list(pool.map(stall, "abc")), after_s=2, method="POST")
+    assert {status for status, _ in results} == {200}
+
+
 def test_repeats_are_bounded(site):
     site.ready()
     time.sleep(10)
