@@ -1,14 +1,15 @@
 """What applications without retry code see of switchovers, of patching with reboots, and of power cuts.
 
-The two plain applications run twice in one cluster, with and without a pooler, so each event gives both figures. For
-a version of Holdfast without that option, put its `src` on PYTHONPATH and add --no-pooling.
+The two plain applications run twice in one cluster, with and without a pooler, so one run gives both figures. For a
+version of Holdfast without that option, put its `src` on PYTHONPATH and add --no-pooling.
 """
 
 import argparse
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 
@@ -51,6 +52,8 @@ WAGTAIL = Application("wagtail", (("GET", "/"), ("GET", "/admin/login/")), per_s
 # Kept connections fail a moment after the event, and all are made again before the next one.
 AFTERMATH_S, CUT_S = 3.0, 8.0
 TIMED_REQUESTS = 600
+# A lab machine that boots takes the processors of the other two, which then cannot serve all visitors.
+PATCH_LOAD_SHARE = 0.15
 MEASUREMENTS = ("switchovers", "price", "cuts", "patch")
 HEAD = ("event", "application", "requests", "failed GET", "failed POST", "slowest (s)", "late POST", "lost, doubled")
 
@@ -151,11 +154,12 @@ def cut_power(folder: Path, store: Store, times: int) -> Iterator[tuple[object, 
             raise CommandError(f"no write was acknowledged within {CUT_S:g} s after the power cut of {leader}")
         writes_resumed_s = min(visit.ended_s for visit in posts if not visit.failed)
         late_counts.update(visit.application for visit in posts if visit.failed and visit.began_s > writes_resumed_s)
-        gaps_s.append(writes_resumed_s - cut_s)
-        say(f"  {leader}: a write was acknowledged {gaps_s[-1]:.2f} s after the cut")
+        acknowledged_s = sorted(visit.ended_s for visit in visits if visit.method == "POST" and not visit.failed)
+        gaps_s.append(max(later_s - earlier_s for earlier_s, later_s in pairwise(acknowledged_s)))
+        say(f"  {leader}: no write was acknowledged for {gaps_s[-1]:.2f} s")
     healthy(folder)
-    event = f"{times} power cuts of {store.component}, writes after {median(gaps_s):.2f} s"
-    yield from summarize(event, store.applications, all_visits, late_counts)
+    say(f"the median write gap is {median(gaps_s):.2f} s")
+    yield from summarize(f"{times} power cuts of {store.component}", store.applications, all_visits, late_counts)
 
 
 def patch(folder: Path, applications: Sequence[Application]) -> Iterator[tuple[object, ...]]:
@@ -164,7 +168,7 @@ def patch(folder: Path, applications: Sequence[Application]) -> Iterator[tuple[o
     for host in "abc":
         inside(folder, host, f"sh -es libssl3t64 +lab1 '{new_kernel}'", f"{{\n{PUBLISH_UPDATE_SCRIPT}\n}}".encode())
     healthy(folder)
-    with visiting(VIP, applications) as visits:
+    with visiting(VIP, [replace(each, per_s=each.per_s * PATCH_LOAD_SHARE) for each in applications]) as visits:
         time.sleep(AFTERMATH_S)
         warm_s = time.monotonic()
         run([*HOLDFAST, "host", "patch", "libssl3t64", "--lists", str(folder), "--yes"], folder)
@@ -206,7 +210,11 @@ def section(chosen: Sequence[str], times: int, *, has_pooling: bool) -> str:
         if "price" in chosen and has_pooling:
             sentences += (compare_times("django"), compare_times("node"))
             say("\n".join(sentences))
-        for store in (postgres, maria, cache) if "switchovers" in chosen else ():
+        # Programs that exit and start again would take the processor time of those that only wait.
+        pooled = tuple(each for each in postgres.applications if each.name.endswith("-pooled"))
+        direct = tuple(each for each in postgres.applications if each not in pooled)
+        groups = [replace(postgres, applications=group) for group in (direct, pooled) if group]
+        for store in (*groups, maria, cache) if "switchovers" in chosen else ():
             add_rows(switch_over(folder, store, times))
         for store in (postgres, maria) if "cuts" in chosen else ():
             add_rows(cut_power(folder, store, times))
@@ -215,7 +223,7 @@ def section(chosen: Sequence[str], times: int, *, has_pooling: bool) -> str:
     method = (
         "`python -m benchmarks.ordinary`: three lab machines. Neither visitors nor applications retry.\n"
         "Django keeps its connections, Node has a `pg` pool, Wagtail has its sessions in the cache, and\n"
-        "WordPress saves comments.\n"
+        f"WordPress saves comments. The patch run has {PATCH_LOAD_SHARE:.0%} of the visitors.\n"
         "A power cut hits a leader without the floating address. *Late*: it failed although it began after\n"
         "the new leader had acknowledged a write."
     )
