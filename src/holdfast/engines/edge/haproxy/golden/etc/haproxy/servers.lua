@@ -105,8 +105,12 @@ local RELEASES = "/edge/releases/"
 local AWAKE_MS, POLL_MS = 1000, 50
 -- Otherwise checks are enabled every REST_MS, for just over one check interval.
 local REST_MS, CHECK_WINDOW_MS = 2000, 110
+-- A request tries to connect for this long, and fails if no server is left for its next attempt.
+local CONNECTING_MS = 4000
 
 local hosts, servers = {}, {}
+-- By application.
+local has_server = {}
 local is_awake, awake_until_ms = false, 0
 
 core.register_init(function()
@@ -139,16 +143,24 @@ local function update_servers()
     host.is_silent = host.is_down and (stats.check_status or ""):find("TOUT") ~= nil
     host.unwell = core.get_var(host.variable) or ""
   end
-  local in_use, busy = {}, {}
+  local in_use, busy, can_serve = {}, {}, {}
   for _, entry in ipairs(servers) do
     local host = hosts[entry.host]
     local out = host.unwell:find(" " .. entry.application .. ":", 1, true) ~= nil or file_exists(MARKS .. entry.name)
     -- The backup servers of a single instance stay in use: they hold its requests.
     if out ~= entry.out and not entry.name:find(":backup$") then
-      entry.out = out
-      entry.server[out and "set_maint" or "set_ready"](entry.server)
+      entry.out, entry.changed_ms = out, now_ms()
     end
     in_use[entry.application] = in_use[entry.application] or not (out or host.is_down)
+    can_serve[entry.application] = can_serve[entry.application] or not (entry.out or host.is_down)
+  end
+  has_server = can_serve
+  for _, entry in ipairs(servers) do
+    -- The last server stays for the requests that are still connecting. New ones go to the last resort at once.
+    if entry.changed_ms and (not entry.out or can_serve[entry.application] or now_ms() - entry.changed_ms > CONNECTING_MS) then
+      entry.changed_ms = nil
+      entry.server[entry.out and "set_maint" or "set_ready"](entry.server)
+    end
     if entry.server:get_cur_sess() > 0 then
       busy[#busy + 1] = entry
     end
@@ -188,6 +200,10 @@ end
 
 core.register_action("wake", { "http-req" }, function()
   wake(AWAKE_MS)
+end)
+
+core.register_fetches("lacks_servers", function(txn)
+  return has_server[txn:get_var("txn.application") or ""] == false and 1 or 0
 end)
 
 local function release_of(name)
