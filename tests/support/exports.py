@@ -13,7 +13,7 @@ from holdfast.core.design.design import Design, make_design
 from holdfast.state import authority
 from holdfast.state.staging_copies import Staging
 from tests.support.cluster_files import build_spec
-from tests.support.rig import Rig, running_rig
+from tests.support.rig import Rig, make_values, running_rig
 
 LOGIN = "user: shop@example.org, password: far.password, ca: far.crt"
 PASSWORD = "a'b\"c`d`e\\f $g @@h@@"
@@ -51,12 +51,9 @@ def exporting_rig(folder: Path, *components: str) -> Iterator[Rig]:
     design, root = exporting_design(), authority.new_authority("shop", authority.now())
     names = Certificate("a", "a", dns=("a", "localhost"), addresses=("10.5.0.1",))
     own = authority.issue_certificate(root, names, authority.now())
-    values = {secret.name: "unused" for secret in design.secrets()}
+    values = make_values(design, root, own)
     values |= {secret.name: f"{PASSWORD}\n" for secret in design.secrets() if secret.file == "far.password"}
     values |= {secret.name: root.certificate for secret in design.secrets() if secret.file == "far.crt"}
-    for certificate in design.certificates():
-        values |= {f"{certificate.name}.crt": own.certificate, f"{certificate.name}.key": own.key}
-        values[f"{certificate.authority}.crt"] = root.certificate
     with running_rig(folder / "rig", design) as rig:
         for component in components:
             rig.install(design, Member(component, "a"), values)

@@ -18,6 +18,7 @@ from holdfast.common.debian import STABLE
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Directory, File, User, fill_values
 from holdfast.core.design.design import Design
+from holdfast.state.authority import CertifiedKey
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", "/var/cache"), "holdfast-test-rig")
 PACKAGES = (
@@ -44,6 +45,15 @@ def debian_root(package_names: tuple[str, ...] = PACKAGES) -> Path:
         subprocess.run(("mmdebstrap", "--quiet", *options, STABLE.codename, draft), check=True)
         draft.rename(root)
     return root
+
+
+def make_values(design: Design, root: CertifiedKey, own: CertifiedKey) -> dict[str, str]:
+    """Return values for a design's files, in which one authority and one certificate serve all purposes."""
+    values = {secret.name: "unused" for secret in design.secrets()}
+    for certificate in design.certificates():
+        values |= {f"{certificate.name}.crt": own.certificate, f"{certificate.name}.key": own.key}
+        values[f"{certificate.authority}.crt"] = root.certificate
+    return values
 
 
 class Rig:

@@ -339,7 +339,7 @@ def test_every_database_host_is_a_leader_a_replica_and_a_last_resort() -> None:
     text = file(haproxy.component, context(given, haproxy.component, "a"), "/etc/haproxy/haproxy.cfg").content
     farms = text.split("\nbackend sql_replicas\n")
     assert farms[0].count("check-ssl verify required verifyhost") == 3
-    assert farms[1].count("check-ssl verify required verifyhost") == 3
+    assert farms[1].partition("\nbackend ")[0].count("check-ssl verify required verifyhost") == 3
     assert farms[1].count("track sql_leader/") == 3
     assert "cache" not in farms[1]
 

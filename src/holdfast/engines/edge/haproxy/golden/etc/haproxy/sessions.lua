@@ -176,9 +176,49 @@ core.event_sub({ "SERVER_CHECK" }, function(_, server)
 end)
 
 core.event_sub({ "SERVER_UP" }, function(_, server)
-  for _, other in pairs(leader_backends[server.proxy_name] or {}) do
-    if last_check(other):find("L6TOUT") then
+  for name, other in pairs(leader_backends[server.proxy_name] or {}) do
+    if name ~= server.name and last_check(other):find("L6TOUT") then
       other:check_force_down()
+    end
+  end
+end)
+
+-- A new leader is busiest just when it must pass its first check. So while a backend has no server, each one that is
+-- late gets a check with more time. That is a server in another backend, which is enabled for one check.
+local PATIENT_PATTERN, PATIENT_POLL_MS = "^patient_(.*)", 250
+
+local function check_late_servers(backend, patient_servers)
+  for name, patient_server in pairs(patient_servers) do
+    if last_check(backend.servers[name]):find("L[67]TOUT") then
+      patient_server:set_ready()
+    end
+  end
+end
+
+core.register_task(function()
+  local patient_backends = {}
+  for name, patient_backend in pairs(core.backends) do
+    local farm = name:match(PATIENT_PATTERN)
+    if farm then
+      patient_backends[core.backends[farm]] = patient_backend
+    end
+  end
+  while next(patient_backends) do
+    for backend, patient_backend in pairs(patient_backends) do
+      if backend:get_srv_act() == 0 then
+        check_late_servers(backend, patient_backend.servers)
+      end
+    end
+    core.msleep(PATIENT_POLL_MS)
+  end
+end)
+
+core.event_sub({ "SERVER_CHECK" }, function(_, server)
+  local farm = server.proxy_name:match(PATIENT_PATTERN)
+  if farm then
+    server.reference:set_maint()
+    if server.check.result == "PASSED" then
+      core.backends[farm].servers[server.name]:check_force_up()
     end
   end
 end)
