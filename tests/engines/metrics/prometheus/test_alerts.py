@@ -79,6 +79,17 @@ def test_rocket_chat_is_not_taken_for_slack(path: str, is_refused: bool) -> None
     assert ["write `rocketchat`" in str(each) for each in found] == [True] * is_refused
 
 
+@pytest.mark.parametrize(
+    ("query", "is_raw"),
+    [("", True), ("?auth=secret", True), ("?template=alertmanager", False), ("?auth=secret&tpl=alertmanager", False)],
+)
+def test_ntfy_without_its_template_is_reported(query: str, is_raw: bool) -> None:
+    spec = design(TEXT.replace("{slack: slack.url}", "{webhook: ntfy.url}")).spec
+    texts = {"alerts.1.webhook": f"https://ntfy.example.org/shop{query}\n"}
+    found = check_file_contents(spec, spec.layers["metrics"], texts, datetime.now(UTC))
+    assert [each.message for each in found] == ["ntfy would show raw JSON"] * is_raw
+
+
 def test_somebody_is_told_in_one_way() -> None:
     both = TEXT.replace("{slack: slack.url}", "{slack: slack.url, teams: teams.url}")
     with pytest.raises(SpecError, match="exactly one of `mail`, `slack`, `rocketchat`, `teams` and `webhook`"):

@@ -228,8 +228,8 @@ def _find_unsafe_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Ite
             elif url["scheme"] == "http" and url["host"] not in loopback:
                 message = "this URL is not encrypted: an eavesdropper can read it, and send forged messages"
                 yield Finding(message, option_path, "use https://")
-            if url["host"].startswith("ntfy.") and "?" not in text:
-                yield Finding("ntfy would show raw JSON", option_path, "end the URL with ?template=alertmanager")
+            if url["host"].startswith("ntfy.") and not re.search(r"[?&](template|tpl)=", text):
+                yield Finding("ntfy would show raw JSON", option_path, "add template=alertmanager to the URL's query")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
