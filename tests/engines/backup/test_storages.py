@@ -1,5 +1,6 @@
 """Off-site storages: how each provider is addressed, and the relays that pgBackRest needs for some of them."""
 
+import asyncio
 import json
 import re
 import shutil
@@ -7,16 +8,18 @@ import ssl
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, nullcontext
 from http.client import HTTPSConnection, RemoteDisconnected
 from pathlib import Path
+from unittest.mock import Mock
 
+import asyncssh
 import pytest
 
 from holdfast.config.errors import SpecError
 from holdfast.config.options.storage import S3, Sftp
 from holdfast.engines.backup.pgbackrest import storage as pgbackrest
-from holdfast.engines.backup.pgbackrest.service import engine, sftp
+from holdfast.engines.backup.pgbackrest.service import backups, engine, restoring, sftp
 from holdfast.engines.backup.pgbackrest.service.s3_relay import Storage, start_relay
 from holdfast.engines.backup.restic import storage as restic
 from holdfast.features.init.backup_option import read_backup_destination
@@ -124,6 +127,18 @@ def test_only_a_pgbackrest_that_refuses_damaged_pages_is_told_to_accept_them(
     assert engine.damaged_page_options.__wrapped__() == options
 
 
+def test_restore_and_expire_both_accept_damaged_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    option, run = "--no-checksum-page-error", Mock()
+    for module in (backups, restoring):
+        monkeypatch.setattr(module, "damaged_page_options", lambda: (option,))
+        monkeypatch.setattr(module, "pgbackrest", run)
+    monkeypatch.setattr(backups, "sftp_relay", lambda _: nullcontext(()))
+    monkeypatch.setattr(restoring, "location_of", str)
+    restoring.restore_first_usable("data", "shop", [(1, {"label": "F"})], (), None, Path("config"))
+    backups.run_expire("shop", 1, 2)
+    assert [call.args[-1] for call in run.call_args_list if option in call.args] == ["restore", "expire"]
+
+
 def ask(port: int, *paths: str, key: str = USER) -> list[tuple[int, str]]:
     """Send requests over one connection, as pgBackRest does, and return the status and reason of each response."""
     tls = ssl.create_default_context()
@@ -158,7 +173,20 @@ def test_the_relay_turns_throttling_into_an_error_that_pgbackrest_retries(tmp_pa
 @pytest.mark.slow
 def test_a_forwarded_session_outlasts_a_server_that_drops_idle_connections(tmp_path: Path) -> None:
     idle_s = sftp.PING_INTERVAL_S + 3
-    with sftp_storage("127.0.0.1", tmp_path / "storage", tmp_path, idle_s=idle_s) as text:
+
+    class CountsOnlyRequests(asyncssh.SFTPServer):
+        """SSH's own keepalives do not keep a session open here."""
+
+        def __init__(self, channel: asyncssh.SSHServerChannel, chroot: bytes) -> None:
+            super().__init__(channel, chroot)
+            self.timer = asyncio.get_running_loop().call_later(2 * idle_s, self.connection.abort)
+
+        def map_path(self, path: bytes) -> bytes:
+            self.timer.cancel()
+            self.timer = asyncio.get_running_loop().call_later(idle_s, self.connection.abort)
+            return super().map_path(path)
+
+    with sftp_storage("127.0.0.1", tmp_path / "storage", tmp_path, server=CountsOnlyRequests) as text:
         place = Sftp(server=re.findall('"(.*)"', text)[0], user=USER, path="/backups", key="key", known_hosts="hosts")
         (tmp_path / "storage.key").chmod(0o600)
         (tmp_path / "storage.hosts").rename(tmp_path / "storage.known_hosts")

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from unittest.mock import Mock
@@ -23,7 +24,7 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File, fill_values
 from holdfast.core.design.design import make_design
 from holdfast.engines.edge.dehydrated.build import SETTINGS
-from holdfast.engines.edge.dehydrated.service import authority, dns01, exchange, renewal, store
+from holdfast.engines.edge.dehydrated.service import authority, dns01, exchange, renewal, renewal_info, store
 from holdfast.engines.edge.dehydrated.service.__main__ import main
 from holdfast.engines.edge.dehydrated.service.certificates import (
     Bundle,
@@ -247,6 +248,27 @@ def test_failed_orders_back_off_to_one_a_day_until_something_changes(
         assert not is_tried()
         change()
         assert all(is_tried() for _ in range(4))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("start_days", "end_days", "is_replaced"),
+    [(-1, -0.9, True), (-1, 1, True), (1, 2, False), (19, 21, False), (-1, -2, False)],
+    ids=["past", "begun", "still to come", "usual", "invalid"],
+)
+def test_an_early_renewal_window_is_obeyed_once_it_has_begun(
+    edges: Edges, monkeypatch: pytest.MonkeyPatch, start_days: float, end_days: float, is_replaced: bool
+) -> None:
+    """The authority is imitated, because Debian 12's Pebble has no renewal information."""
+    own, old, now = replace(edges.hosts["a"], peers={}), bundle(SHOP, age_days=10), datetime.now(UTC)
+    window = {"start": str(now + timedelta(start_days)), "end": str(now + timedelta(end_days))}
+    replies = {renewal_info.LETS_ENCRYPT: {"renewalInfo": "info"}, "info/old": {"suggestedWindow": window}}
+    monkeypatch.setattr(renewal_info, "_get", lambda url: (json.dumps(replies[url]), ""))
+    with_id = replace(parse_bundle(old), certificate_id="old")
+    monkeypatch.setattr(store, "parse_bundle", lambda each: with_id if each == old else parse_bundle(each))
+    store.install_best_certificate(own, [old])
+    assert renewal.renew(own) == renewal.renew(own) == ""
+    assert edges.orders == [SHOP] * is_replaced
 
 
 @pytest.mark.parametrize(
