@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 
 import pytest
 
@@ -71,7 +72,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
         folder, config, server = Path(name), Path(name, "config"), Server(Path(name))
         config.write_text(CONFIG.format(folder=folder))
         become = "" if os.getuid() else "chmod a+r $(dirname $0)/tmp* 2>/dev/null; runuser -u nobody --"
-        for script, program in (("as-owner", ""), ("pgbackrest", "/usr/bin/pgbackrest")):
+        for script, program in (("as-owner", ""), ("pgbackrest", shutil.which("pgbackrest"))):
             (folder / script).write_text(f'#!/bin/sh\n{become} {program} "$@"\n')
             (folder / script).chmod(0o755)
         os.chown(folder, os.getuid() or pwd.getpwnam("nobody").pw_uid, -1)
@@ -94,26 +95,34 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
             server.run(*pg_ctl, "-m", "immediate", "stop")
 
 
-def test_backups_from_the_future_give_way_once_the_clock_is_right(server: Server) -> None:
+def test_a_clock_that_was_set_back_removes_no_backup(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    for days in (-7, 0):
+        server.set_clock(days)
+        assert try_backup("db", 1, "full", BackupState()).error == ""
+    try_backup("db", 1, "incr", BackupState())
+    # All hosts follow the same time server.
+    server.set_clock(-3)
+    with monkeypatch.context() as patch:
+        clock = SimpleNamespace(time=lambda: time.time() - 3 * DAY_S, monotonic=time.monotonic)
+        patch.setattr(backups, "time", clock)
+        state = back_up_if_due("db", 1, "02:30", BackupState())
+    assert server.days_ahead() == [-7, 0, 0]
+    assert "The clock is wrong" in state.error
+    server.set_clock(0)
+    assert back_up_if_due("db", 1, "02:30", state).error == ""
+
+
+def test_backups_from_the_future_neither_pile_up_nor_vanish(server: Server) -> None:
     assert try_backup("db", 1, "full", BackupState()).error == ""
     server.set_clock(400)
     state = try_backup("db", 1, "full", BackupState())
     assert "correct the clock" in state.error
-    assert back_up_if_due("db", 1, "02:30", state) == state, "they must not pile up"
-    try_backup("db", 1, "incr", state)
-    assert server.days_ahead() == [0, 400, 400]
+    assert back_up_if_due("db", 1, "02:30", state) == state
     server.set_clock(0)
     # The repository's host had the wrong clock too.
-    assert back_up_if_due("db", 1, "02:30", BackupState("failed", retry_at=time.time() + 400 * DAY_S)).error == ""
-    assert server.days_ahead() == [0, 0]
-
-
-def test_the_only_backup_is_never_removed_for_its_date(server: Server) -> None:
-    server.set_clock(400)
-    try_backup("db", 1, "full", BackupState())
-    server.set_clock(0)
-    assert "It is kept" in back_up_if_due("db", 1, "02:30", BackupState()).error
-    assert server.days_ahead() == [400]
+    state = BackupState("failed", retry_at=time.time() + 400 * DAY_S)
+    assert "The clock is wrong" in back_up_if_due("db", 1, "02:30", state).error
+    assert server.days_ahead() == [0, 400]
     # As the runbook says.
     for name in ("backup", "archive"):
         (server.folder / "repository" / name).rename(server.folder / "repository" / f"{name}.old")

@@ -232,7 +232,7 @@ def needs_full_backup(backups: list[Info], tests: dict[str, bool]) -> bool:
 def choose_backup_kind(backups: list[Info], now: float, schedule: str) -> str:
     """Return the kind of backup that is due: "full" once a week, "incr" on other days, or "" for none."""
     if backups and backups[-1]["timestamp"]["start"] > now + SKEW_S:
-        # A clock was wrong; see `remove_future_backups`.
+        # A clock is or was wrong. pgBackRest may refuse, which is better than silently making no backups.
         return "full"
     if backups and not is_backup_due(now, schedule, backups[-1]["timestamp"]["start"]):
         return ""
@@ -295,37 +295,6 @@ def try_backup(stanza: str, number: int, kind: str, state: BackupState) -> Backu
     return with_newest_backup(state, backups)
 
 
-def remove_future_backups(stanza: str, number: int) -> None:
-    """Remove the full backups that are dated in the future, and those based on them. Raises HostError.
-
-    Call this when pgBackRest, which goes by the leader's clock, has refused a backup because of them. That clock
-    and ours may both be behind, so they are removed only if an earlier backup and its WAL can replace them.
-    """
-    stanza_infos = query_info(REPOSITORY_CONFIG, stanza, number)
-    backups, limit = current_backups(stanza_infos), time.time() + SKEW_S
-    future = [each["label"] for each in backups if each["type"] == "full" and each["timestamp"]["start"] > limit]
-    if not future:
-        return
-    faults = faults_of(backups, read_test_results(REPOSITORY_CONFIG, stanza, number))
-    earlier = [backup for backup in backups if backup["label"] < future[0] and backup["label"] not in faults]
-    if (
-        not earlier
-        or history_of(stanza, number, stanza_infos[0], None, REPOSITORY_CONFIG).rules_out(earlier[-1])
-        or find_gaps(list_segments(REPOSITORY_CONFIG, stanza, number, earlier[-1]["archive"]["start"]))
-    ):
-        raise HostError(
-            f"backup {future[0]} is dated in the future and blocks new ones. It is kept, because no earlier backup "
-            "can replace it: see 'The clock is wrong' in holdfast runbook"
-        )
-    # pgBackRest also compares a new label with those in its history.
-    for label in (backup["label"] for backup in backups if backup["label"] >= future[0]):
-        manifest = f"backup/{stanza}/backup.history/{label[:4]}/{label}.manifest.gz"
-        pgbackrest(REPOSITORY_CONFIG, stanza, f"--repo={number}", "repo-rm", manifest)
-    for label in future:
-        run_expire(stanza, number, len(backups), f"--set={label}")
-        print(f"{stanza}: backup {label} was dated in the future, and has been removed", flush=True)
-
-
 def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     """Remove the backups and WAL that precede the oldest full backup needed for the retention. Raises HostError."""
     backups = [
@@ -336,7 +305,8 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
         return
     faults = faults_of(backups, tests)
     clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
-    keep_s = read_config(REPOSITORY_CONFIG).getint("global", f"repo{number}-retention-full") * DAY_S
+    option = f"repo{number}-retention-full"
+    keep_s = read_config(REPOSITORY_CONFIG).getint("global", option) * DAY_S
     # Normally a long pause between backups extends the retention period. On a full disk it must not, because backups
     # can resume only after old ones have expired.
     cutoff = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
@@ -344,14 +314,10 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     # The oldest backup to keep is the last full one without a fault that ended before the retention period began.
     old_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, inf) < cutoff]
     # If there is no such backup, keep all. pgBackRest then removes only the leftovers of aborted backups.
-    run_expire(stanza, number, len(full_labels) - old_indexes[-1] if old_indexes else len(full_labels) + 1)
-
-
-def run_expire(stanza: str, number: int, keep_count: int, *options: str) -> None:
-    """Let pgBackRest remove all but the newest ``keep_count`` full backups. Raises HostError."""
-    retention = (f"--repo{number}-retention-full-type=count", f"--repo{number}-retention-full={keep_count}")
+    keep_count = len(full_labels) - old_indexes[-1] if old_indexes else len(full_labels) + 1
+    retention = (f"--{option}-type=count", f"--{option}={keep_count}")
     with sftp_relay(number) as relay_options:
-        arguments = (f"--repo={number}", *retention, *options, *damaged_page_options(), *relay_options, "expire")
+        arguments = (f"--repo={number}", *retention, *damaged_page_options(), *relay_options, "expire")
         pgbackrest(REPOSITORY_CONFIG, stanza, *arguments, timeout_s=DATA_STALL)
 
 
@@ -431,7 +397,11 @@ def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...
             # `backup-standby=prefer` falls back to the leader when no replica answers, but not when one lags.
             argv = ("--backup-standby=n", *argv)
         elif LABEL_TOO_EARLY in str(error):
-            remove_future_backups(stanza, number)
+            # Never remove that backup: if the clocks have been set back, all good ones look like it.
+            raise HostError(
+                "an existing backup is dated later than the leader's clock, and blocks new ones: "
+                "see 'The clock is wrong' in holdfast runbook"
+            ) from error
         elif OLD_TIMELINE not in str(error):
             raise
         return run_within_disk_limit(config_path, stanza, number, *argv)

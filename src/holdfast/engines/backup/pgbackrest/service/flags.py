@@ -50,7 +50,7 @@ def faults_of(backups: Sequence[Info], test_results: Mapping[str, bool]) -> dict
 def newest_fault(backups: Sequence[Info], test_results: Mapping[str, bool]) -> str:
     """Return why the newest of a repository's backups cannot be relied on, or ""."""
     label = backups[-1]["label"] if backups else ""
-    # A later label is that of a backup which was dated in the future, and has been removed.
+    # A later label is that of a backup which was dated in the future, and that an operator has removed.
     results = [has_passed for tested_label, has_passed in test_results.items() if tested_label <= label]
     return repository_fault(label, faults_of(backups, test_results).get(label, ""), results)
 
