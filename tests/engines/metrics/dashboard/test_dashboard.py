@@ -181,6 +181,12 @@ def test_a_wrong_password_keeps_the_user_name_as_text(page, tmp_path, monkeypatc
     assert "secret" not in form
 
 
+def test_the_cookies_of_the_site_do_not_hide_the_session(page: tuple[str, int]) -> None:
+    session = ConsoleHandler.login.create_session("anna", USERS["anna"])
+    request = f'GET /nothing HTTP/1.1\r\nCookie: consent={{"ads": false}}; holdfast={session}\r\n\r\n'
+    assert first_line(page, request.encode()) == b"HTTP/1.1 404 Not Found"
+
+
 def test_silent_visitors_keep_nobody_out(page: tuple[str, int]) -> None:
     silent = [socket.create_connection(page, 5) for _ in range(3 * MAX_CONNECTIONS)]
     try:

@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from http import HTTPStatus
-from http.cookies import CookieError, SimpleCookie
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from socket import SHUT_RDWR, socket
@@ -181,11 +180,9 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         return self.login.verify_session(self._read_session())
 
     def _read_session(self) -> str:
-        try:
-            cookies = SimpleCookie(self.headers.get("Cookie", ""))
-        except CookieError:
-            return ""
-        return cookies[COOKIE].value if COOKIE in cookies else ""
+        # The site's own cookies arrive too. `SimpleCookie` drops all if one has a space or JSON in it.
+        cookies = (pair.strip().partition("=") for pair in self.headers.get("Cookie", "").split(";"))
+        return next((value for name, _, value in cookies if name == COOKIE), "")
 
     def _redirect_to_page(self, session: str) -> None:
         secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""
