@@ -22,7 +22,7 @@ from benchmarks.plan import SPECS, CommandError, cluster, say
 from benchmarks.steal import TOLERATED, StealMonitor
 from holdfast.core.contract.hooks.faults import Targets
 from holdfast.core.opening import cluster_of, open_design
-from holdfast.core.status.status import HEALTHY
+from holdfast.core.status.judgement import HEALTHY
 from holdfast.ssh.connection import WireError
 from holdfast.testing.demo.steps import leading_host
 from holdfast.testing.drills.environment import Environment

@@ -17,7 +17,7 @@ from holdfast.common.errors import Exit
 from holdfast.config.load import load
 from holdfast.config.spec import LAB_COPY_HEADING, Spec
 from holdfast.core.design.design import make_design
-from holdfast.core.status.status import HEALTHY, UNSAFE
+from holdfast.core.status.judgement import HEALTHY, UNSAFE
 from holdfast.host.waiting import polls
 from holdfast.state.copies import KEY_VARIABLE
 from holdfast.testing.lab.lab import Lab

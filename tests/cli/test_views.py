@@ -46,7 +46,8 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
     design = make()
     ill = host_down(design, "c") | {Member("store", "b"): Reading(State.DEGRADED, "replica", "lags by 40 MB")}
     status = replace(status_of(design, ill), health="unsafe", violations=("two leaders: a and b",))
-    _, _, trouble = shown(StatusView(status)).partition("\n")
+    _, verdict, trouble = shown(StatusView(status)).split("\n", 2)
+    assert verdict == "  Hosts b and c need attention"
     assert trouble.startswith(
         "\n SAFETY VIOLATED \n"
         "  ✖ two leaders: a and b\n"

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from holdfast.common.finding import Severity
 from holdfast.core.contract.parts import Effect
 from holdfast.core.contract.probes import State
-from holdfast.core.status import status as cluster_status
+from holdfast.core.status import judgement
 
 
 class StyledSymbol(NamedTuple):
@@ -24,11 +24,11 @@ STATE_SYMBOLS: Mapping[State, StyledSymbol] = {
     State.UNKNOWN: StyledSymbol("?", "magenta"),
 }
 HEALTH_SYMBOLS: Mapping[str, StyledSymbol] = {
-    cluster_status.HEALTHY: StyledSymbol("●", "bold green"),
-    cluster_status.DEGRADED: StyledSymbol("▲", "bold yellow"),
-    cluster_status.DOWN: StyledSymbol("✖", "bold red"),
-    cluster_status.UNSAFE: StyledSymbol("✖", "bold white on red"),
-    cluster_status.UNKNOWN: StyledSymbol("?", "bold magenta"),
+    judgement.HEALTHY: StyledSymbol("●", "bold green"),
+    judgement.DEGRADED: StyledSymbol("▲", "bold yellow"),
+    judgement.DOWN: StyledSymbol("✖", "bold red"),
+    judgement.UNSAFE: StyledSymbol("✖", "bold white on red"),
+    judgement.UNKNOWN: StyledSymbol("?", "bold magenta"),
 }
 EFFECT_STYLES: Mapping[Effect, str] = {
     Effect.NONE: "",

@@ -15,7 +15,8 @@ from holdfast.core.contract.parts import File
 from holdfast.core.contract.probes import Output, Reading, State
 from holdfast.core.design.design import make_design, weaknesses
 from holdfast.core.registry import registry
-from holdfast.core.status.status import HEALTHY, Status, derive_status
+from holdfast.core.status.judgement import HEALTHY
+from holdfast.core.status.status import Status, derive_status
 from holdfast.features.backup.plan import plan_backup
 from holdfast.features.check.failures import cost_of, single_failures
 from holdfast.features.design_document.output import render_description

@@ -12,7 +12,8 @@ from holdfast.core.contract.probes import Reading, State
 from holdfast.core.design import bind
 from holdfast.core.design.design import Design, make_design
 from holdfast.core.design.render import render_design
-from holdfast.core.status.status import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, derive_status
+from holdfast.core.status.judgement import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE
+from holdfast.core.status.status import derive_status
 from tests.support.toy_engines import STORE, TOYS, WEB, spec
 
 

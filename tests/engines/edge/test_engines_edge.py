@@ -13,7 +13,7 @@ from holdfast.core.design.design import Design, find_engine_problems, make_desig
 from holdfast.engines.app.readings import read_health
 from holdfast.engines.app.units import quote_for_systemd
 from holdfast.engines.edge.keepalived.build import FAILED_CHECK_PENALTY, HOLDER_BONUS, priority, router_id
-from holdfast.engines.edge.keepalived.probes import find_violations as address_violations
+from holdfast.engines.edge.keepalived.readings import find_violations as address_violations
 from holdfast.engines.system.base.readings import read_host
 from holdfast.engines.system.firewall.build import sanitize_comment
 from tests.support.cluster_files import build_design, build_spec

@@ -18,9 +18,10 @@ from holdfast.core.contract.warnings import Code
 from holdfast.core.design.design import Design, make_design
 from holdfast.core.service.recent_logs import survey_files
 from holdfast.core.status.examination import Change, Examination, LogSummary
+from holdfast.core.status.judgement import DEGRADED, HEALTHY
 from holdfast.core.status.leads import weigh_leads
 from holdfast.core.status.output import problem_report
-from holdfast.core.status.status import DEGRADED, HEALTHY, Status, derive_status, unreachable_readings, with_traffic
+from holdfast.core.status.status import Status, derive_status, unreachable_readings, with_traffic
 from holdfast.features.diagnose.output import examination_lines
 from holdfast.features.diagnose.steps import begin_examination, list_scopes
 

@@ -83,7 +83,8 @@ class Leading:
     - ``describe_cost``: given the context of an application, what a switchover costs it if it has no retry code.
     - ``in_place_reason``: given the diffs of the leader's files, the reason to restart the leader without a
       switchover; "" if there is none.
-    - ``violations``: unsafe states of the group as a whole, such as two leaders.
+    - ``violations``: unsafe states of the group as a whole, such as two leaders. The console calls it too, so it
+      belongs in ``readings.py``, and uses only roles and `COMPARED_FACTS`.
     - ``irreplaceable_reason``: given the readings of all other members, the reason why a member cannot be replaced
       by an empty one now (the quorum or the last copy of the data would be lost); "" if it can.
     - ``begin_term``: the command that tells one host which of two sites takes writes from now on; see `Term`.
@@ -99,7 +100,7 @@ class Leading:
     switchover: Callable[[Context, str], Task] | None = None
     describe_cost: Callable[[Context], str] | None = None
     in_place_reason: Callable[[str], str] = lambda _diffs: ""
-    violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] = lambda _readings: ()
+    violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] | None = None
     irreplaceable_reason: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
     begin_term: Callable[[Term], tuple[str, ...]] | None = None
     open_gate: tuple[str, ...] = ()
@@ -273,13 +274,14 @@ class Monitoring:
     """The hooks of an engine that monitors other members.
 
     - ``monitor_neighbours(context, neighbours)``: returns additional parts for the monitoring member. ``neighbours``
-      are all members on its host, in start order.
+      are all members on its host, in start order. ``monitor_site`` gets those of its whole site instead.
     - ``alert_commands``: the commands that list alerts and send a test alert (`holdfast alert`).
     - ``log_search``: how to search the stored logs (`holdfast logs`).
     - ``web_console``: where the engine serves the console page.
     """
 
     monitor_neighbours: Callable[[Context, tuple[Neighbour, ...]], tuple[Part, ...]] | None = None
+    monitor_site: Callable[[Context, tuple[Neighbour, ...]], tuple[Part, ...]] | None = None
     alert_commands: Callable[[Context], AlertCommands | None] | None = None
     log_search: Callable[[Context], LogSearch] | None = None
     web_console: Callable[[Context], WebConsole] | None = None

@@ -245,7 +245,7 @@ class Neighbour:
 
     - ``vital``: whether customers depend on the member.
     - ``services``: the member's systemd services; empty for a system component.
-    - ``roles`` and ``standby_roles``: as in `Leading` of `core/contract/component.py`.
+    - ``roles``, ``standby_roles`` and ``violations``: as in `Leading` of `core/contract/component.py`.
     - ``switchover``: the task that makes another member the leader; None if no other member could take over.
     - ``drain_host``: the commands to run before and after the host is patched; None if there are none.
     - ``application``: the name of the member's layer, if the member is an application.
@@ -264,3 +264,4 @@ class Neighbour:
     make_scope: Callable[[], Scope]
     application: str = ""
     traffic: Call | None = None
+    violations: Call | None = None

@@ -43,6 +43,7 @@ from holdfast.core.contract.parts import (
     Unit,
     values_in,
 )
+from holdfast.core.contract.probes import call_of
 from holdfast.core.design import bind
 from holdfast.core.design.egress import egress_rules
 from holdfast.core.design.scopes import make_scope
@@ -315,6 +316,10 @@ def _build_parts(
     for member, context in contexts.items():
         if monitor := instances[member.component].component.monitoring.monitor_neighbours:
             parts[member] += monitor(context, tuple(neighbours[member.host]))
+        if monitor := instances[member.component].component.monitoring.monitor_site:
+            parts[member] += monitor(
+                context, tuple(each for host in context.spec.hosts for each in neighbours[host.name])
+            )
     return parts
 
 
@@ -334,6 +339,7 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
         make_scope=partial(make_scope, engine, context, parts),
         application=context.layer.name if engine.kind == "app" else "",
         traffic=traffic(context, STATUS_SAMPLE_BYTES) if (traffic := engine.diagnostics.traffic) else None,
+        violations=call_of(leading.violations) if leading.violations else None,
     )
 
 

@@ -12,17 +12,17 @@ from holdfast.cli.terminal import stdout_console
 from holdfast.common.errors import Exit
 from holdfast.core.cluster import Cluster
 from holdfast.core.opening import CLUSTER_FILE, open_cluster
-from holdfast.core.status import status as cluster_status
+from holdfast.core.status import judgement
 from holdfast.core.status.output import StatusView
 from holdfast.core.status.traffic import fetch_status_with_traffic
 
 WATCH_PAUSE_S = 1.0
 HEALTH_EXIT_CODES = {
-    cluster_status.HEALTHY: Exit.OK,
-    cluster_status.DEGRADED: Exit.DEGRADED,
-    cluster_status.DOWN: Exit.DEGRADED,
-    cluster_status.UNSAFE: Exit.UNSAFE,
-    cluster_status.UNKNOWN: Exit.UNKNOWN,
+    judgement.HEALTHY: Exit.OK,
+    judgement.DEGRADED: Exit.DEGRADED,
+    judgement.DOWN: Exit.DEGRADED,
+    judgement.UNSAFE: Exit.UNSAFE,
+    judgement.UNKNOWN: Exit.UNKNOWN,
 }
 
 

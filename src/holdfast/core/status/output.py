@@ -17,6 +17,7 @@ from holdfast.core.contract.hooks.modes import MODE_FACT_PREFIX, Mode
 from holdfast.core.contract.hooks.traffic import Traffic, Trouble
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import APPLY_REMEDY, IMAGE_BASE_FACT, Reading, State
+from holdfast.core.status.judgement import HEALTHY
 from holdfast.core.status.remedies import (
     REASON_CODES,
     advise_on_silent_hosts,
@@ -24,7 +25,7 @@ from holdfast.core.status.remedies import (
     has_lost_majority,
     name_host,
 )
-from holdfast.core.status.status import HEALTHY, Status
+from holdfast.core.status.status import Status
 
 NOT_AVAILABLE = "not available here"
 MODE_DESCRIPTIONS: Mapping[str, str] = {
@@ -66,7 +67,7 @@ class StatusView:
         grid_fits = max(line.text.cell_len for line in grid) <= options.max_width
         overview = grid if grid_fits else _component_summary(self.status)
         applications = (*traffic_lines(self.status.traffic), *mode_lines(self.status))
-        summary = (headline(self.status), *applications, *problem_report(self.status))
+        summary = (headline(self.status), *_verdict_lines(self.status), *applications, *problem_report(self.status))
         yield Page((*summary, BLANK, *overview, *_warning_lines(self.status), *_upkeep_lines(self.status)))
 
 
@@ -94,6 +95,12 @@ def headline(status: Status) -> Line:
     hosts = counted(len(_list_hosts(status)), "host")
     line.append(f"   {counted(len(status.members), 'member')} on {hosts}: {_format_state_counts(status)}")
     return Line(line.append(f"   design {status.digest[:12]}", "dim"), hang=2)
+
+
+def _verdict_lines(status: Status) -> Iterator[Line]:
+    """Yield the sentence that also heads the console, unless all is well."""
+    if status.judgement and (verdict := status.judgement.headline).tone != "good":
+        yield make_line((clean(verdict.title), "bold"), indent=2, hang=2)
 
 
 def _format_state_counts(status: Status) -> str:

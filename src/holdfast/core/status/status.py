@@ -23,16 +23,10 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import NEXT_PATCH_FACT, Reading, State
 from holdfast.core.contract.warnings import DEGRADING_CODES, Code, by_code
 from holdfast.core.design.design import Design
+from holdfast.core.status.judgement import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, Judgement
 
-HEALTHY = "healthy"
-DEGRADED = "degraded"
-DOWN = "down"
-UNSAFE = "unsafe"
-UNKNOWN = "unknown"
 # How long a caller waits for non-vital members to become healthy. A member is vital if customers depend on it.
 NON_VITAL_WAIT_S = 15.0
-# The value of `Reading.facts` for a member whose host does not answer.
-UNREACHABLE = {"host": "unreachable"}
 # The reading of a member whose host was deliberately skipped.
 NOT_ASKED = Reading(State.UNKNOWN, reason="not asked")
 
@@ -48,6 +42,7 @@ class Status:
       makes the cluster unsafe.
     - ``traffic``: the requests of each application, if they were counted; see `with_traffic`.
     - ``reminders``: the safeguards that the cluster lacks, and that only its owner can provide.
+    - ``judgement``: that of the site in charge, which has the headline.
     """
 
     cluster: str
@@ -62,6 +57,7 @@ class Status:
     behind_s: Mapping[str, float] = field(default_factory=dict)
     traffic: tuple[Traffic, ...] = ()
     reminders: tuple[str, ...] = ()
+    judgement: Judgement | None = None
 
     @property
     def next_patch_run(self) -> str:
@@ -116,28 +112,25 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     violations = tuple(
         violation
         for name, component in design.components.items()
+        if component.leading.violations
         for violation in component.leading.violations(
             {member: all_readings[member] for member in design.members_of(name)}
         )
     )
-    vital_readings = {
-        member: reading for member, reading in all_readings.items() if design.components[member.component].vital
-    }
-    health = UNSAFE if violations else _derive_health(design, vital_readings)
-    all_ok = all(
-        reading.state is State.OK and DEGRADING_CODES.isdisjoint(reading.warnings)
-        for reading in all_readings.values()
-    )
+    vip_holder = next((member.host for member, reading in all_readings.items() if reading.role == "holder"), "")
+    vital = {name for name, component in design.components.items() if component.vital}
+    judgement = Judgement(all_readings, vital, violations, lacks_holder=bool(design.spec.edge.vip and not vip_holder))
     return Status(
         cluster=design.spec.name,
         digest=design.digest,
-        health=DEGRADED if health == HEALTHY and not all_ok else health,
-        serving=health == HEALTHY,
+        health=judgement.member_health,
+        serving=judgement.vital_health == HEALTHY,
         vip=design.spec.edge.vip or "",
-        vip_holder=next((member.host for member, reading in all_readings.items() if reading.role == "holder"), ""),
+        vip_holder=vip_holder,
         members=tuple(all_readings.items()),
         violations=violations,
         reminders=tuple(_list_reminders(design.spec)),
+        judgement=judgement,
     )
 
 
@@ -157,7 +150,12 @@ def with_traffic(status: Status, traffic: tuple[Traffic, ...]) -> Status:
         health = DEGRADED
     elif health == HEALTHY and any(application.is_unreachable for application in traffic):
         health = UNKNOWN
-    return replace(status, traffic=traffic, health=health)
+    states = {
+        each.application: UNKNOWN if each.is_unreachable and not each.problems else each.state for each in traffic
+    }
+    has_requests = any(application.rate for application in traffic)
+    judgement = status.judgement and replace(status.judgement, applications=states, has_requests=has_requests)
+    return replace(status, traffic=traffic, health=health, judgement=judgement)
 
 
 def newest_term(readings: Mapping[Member, Reading]) -> Term:
@@ -190,6 +188,7 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
         serving=active.serving and not violations,
         members=tuple(readings.items()),
         violations=violations,
+        judgement=active.judgement and replace(active.judgement, violations=violations),
         term=term if term.site else None,
         behind_s={
             name.removeprefix(BEHIND_PREFIX): float(text) for name, text in facts if name.startswith(BEHIND_PREFIX)
@@ -212,26 +211,6 @@ def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, R
         if reason := design.components[member.component].leading.irreplaceable_reason(peer_readings):
             reasons.append(f"{member.name}: {reason}")
     return tuple(reasons)
-
-
-def _derive_health(design: Design, readings: Mapping[Member, Reading]) -> str:
-    """Return the cluster's health, given the readings of its vital members."""
-    if all(reading.state is State.UNKNOWN or reading.facts == UNREACHABLE for reading in readings.values()):
-        # No host answers, but the cluster may be up: the fault can be in the operator's own network.
-        return UNKNOWN
-    components = {member.component for member in readings}
-    if any(_all_in_states(design, name, readings, State.DOWN) for name in components):
-        return DOWN
-    if any(_all_in_states(design, name, readings, State.DOWN, State.UNKNOWN) for name in components):
-        # A member that answers too late may still be serving.
-        return UNKNOWN
-    # Even if all members are healthy, it may be that none holds the floating address, for example just after a start.
-    vip_ok = not design.spec.edge.vip or any(reading.role == "holder" for reading in readings.values())
-    return HEALTHY if vip_ok and all(reading.state is State.OK for reading in readings.values()) else DEGRADED
-
-
-def _all_in_states(design: Design, component: str, readings: Mapping[Member, Reading], *states: State) -> bool:
-    return all(readings[member].state in states for member in design.members_of(component))
 
 
 def summarize_problems(status: Status | None) -> str:

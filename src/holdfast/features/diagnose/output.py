@@ -17,8 +17,9 @@ from holdfast.core.contract.hooks.inspection import Stage, StatementTotals
 from holdfast.core.contract.hooks.limits import list_limits
 from holdfast.core.contract.member import Member
 from holdfast.core.status.examination import Examination
+from holdfast.core.status.judgement import HEALTHY
 from holdfast.core.status.output import format_past_time, headline, mode_lines, traffic_lines
-from holdfast.core.status.status import HEALTHY, Status
+from holdfast.core.status.status import Status
 
 WIDTH = 120
 # The widths that are reserved for a line's indentation, and for the column of component names.

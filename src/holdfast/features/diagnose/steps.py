@@ -16,7 +16,8 @@ from holdfast.core.status.examination import (
     list_urls,
     with_answers,
 )
-from holdfast.core.status.status import UNREACHABLE, Status, with_traffic
+from holdfast.core.status.judgement import UNREACHABLE
+from holdfast.core.status.status import Status, with_traffic
 from holdfast.core.status.traffic import DIAGNOSIS_SAMPLE_BYTES, fetch_traffic, run_collectors
 
 

@@ -15,7 +15,8 @@ from holdfast.config.options import ssh
 from holdfast.core.contract.hooks.backups import BackupListing
 from holdfast.core.contract.hooks.monitoring import MonitoringOptions
 from holdfast.core.plan.plan import Plan
-from holdfast.core.status import status as cluster_status
+from holdfast.core.status.judgement import HEALTHY, UNKNOWN
+from holdfast.core.status.status import Status, summarize_problems
 from holdfast.engines.backup.status import OVERDUE_AFTER_S
 from holdfast.features.audit import tls
 from holdfast.features.backup import canary_result
@@ -52,7 +53,7 @@ class ChecklistFacts:
 
     subject: Subject
     now: datetime
-    status: Callable[[], cluster_status.Status]
+    status: Callable[[], Status]
     plan: Callable[[], Plan]
     backups: Callable[[], Collection[BackupListing]]
     expected_backups: Callable[[], set[str]]
@@ -117,9 +118,9 @@ def _check_applied(facts: ChecklistFacts) -> Outcome:
 
 def _check_health(facts: ChecklistFacts) -> Outcome:
     status = facts.status()
-    if status.health != cluster_status.HEALTHY:
-        result = Result.UNKNOWN if status.health == cluster_status.UNKNOWN else Result.OPEN
-        return Outcome(result, cluster_status.summarize_problems(status))
+    if status.health != HEALTHY:
+        result = Result.UNKNOWN if status.health == UNKNOWN else Result.OPEN
+        return Outcome(result, summarize_problems(status))
     return _make_outcome(f"warning {code.name}" for _, reading in status.members for code in reading.warnings)
 
 

@@ -12,7 +12,7 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading
 from holdfast.core.errors import RunError
 from holdfast.core.host_changes.transition import read_layout
-from holdfast.core.status.status import UNREACHABLE
+from holdfast.core.status.judgement import UNREACHABLE
 from holdfast.features.sites.switch import (
     build_backup_start_commands,
     find_term_keepers,

@@ -11,7 +11,8 @@ from functools import cached_property
 
 from holdfast.core.contract.hooks.faults import HYPERVISOR, Injection, Targets
 from holdfast.core.errors import RunError
-from holdfast.core.status.status import HEALTHY, Status, derive_status, summarize_problems
+from holdfast.core.status.judgement import HEALTHY
+from holdfast.core.status.status import Status, derive_status, summarize_problems
 from holdfast.testing.drills.clients.base import LoadError
 from holdfast.testing.drills.clients.endpoints import applications
 from holdfast.testing.drills.clients.loads import Loads

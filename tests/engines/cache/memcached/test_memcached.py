@@ -7,7 +7,8 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File
 from holdfast.core.contract.probes import Output, Reading, State
 from holdfast.core.design.design import Design, weaknesses
-from holdfast.core.status.status import DEGRADED, derive_status
+from holdfast.core.status.judgement import DEGRADED
+from holdfast.core.status.status import derive_status
 from holdfast.engines.cache.memcached.faults import read_flush_count
 from holdfast.testing.drills.faults.catalogue import scenarios
 from tests.support.cluster_files import build_design

@@ -14,7 +14,7 @@ from holdfast.core.contract.templates import render
 from holdfast.core.design.design import make_design
 from holdfast.engines.cache import valkey
 from holdfast.engines.cache.valkey.build import ACL_USERS
-from holdfast.engines.cache.valkey.probes import violations
+from holdfast.engines.cache.valkey.readings import violations
 from holdfast.engines.cache.valkey.spec import min_replicas, quorum, sentinel_hosts
 from tests.support.cluster_files import build_spec
 from tests.support.databases import weaknesses_of

@@ -3,7 +3,8 @@
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Rules
 from holdfast.engines.cache.valkey.build import build, data_folders, declare, empty_cache, place, switchover
 from holdfast.engines.cache.valkey.faults import MILESTONES, faults
-from holdfast.engines.cache.valkey.probes import inspections, irreplaceable_reason, probes, violations, watches
+from holdfast.engines.cache.valkey.probes import inspections, irreplaceable_reason, probes, watches
+from holdfast.engines.cache.valkey.readings import violations
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, check, new_defaults, outage, weaknesses
 
 SWITCHOVER_COST = "commands wait for about a second; open connections are closed, and most clients reconnect"

@@ -63,17 +63,6 @@ def read_accepts_writes(answer: str) -> WatchSample | None:
     return WatchSample(role == "master" and good_replicas != "0")
 
 
-def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Return a message if several primaries accept writes concurrently. All but one will lose those writes."""
-    writable_hosts = [
-        member.host
-        for member, reading in sorted(readings.items())
-        if reading.role == PRIMARY and reading.facts.get("accepts_writes") == "yes"
-    ]
-    host_names = " and ".join(writable_hosts)
-    return (f"the caches on {host_names} accept writes at the same time",) if len(writable_hosts) > 1 else ()
-
-
 def irreplaceable_reason(other_readings: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced by an empty one, given the readings of all other members.
 

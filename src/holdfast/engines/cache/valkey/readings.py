@@ -6,6 +6,7 @@ from dataclasses import replace
 from urllib.parse import parse_qsl
 
 from holdfast.common.progress import Progress
+from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Output, Reading, State
 from holdfast.core.contract.warnings import Code, by_code
 
@@ -116,3 +117,14 @@ def read_sentinel_only(output: Output) -> Reading:
 def _last_line(output: Output) -> str:
     lines = (output.stderr.strip() or output.stdout.strip()).splitlines()
     return lines[-1] if lines else "no answer"
+
+
+def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Return a message if several primaries accept writes concurrently. All but one will lose those writes."""
+    writable_hosts = [
+        member.host
+        for member, reading in sorted(readings.items())
+        if reading.role == PRIMARY and reading.facts.get("accepts_writes") == "yes"
+    ]
+    host_names = " and ".join(writable_hosts)
+    return (f"the caches on {host_names} accept writes at the same time",) if len(writable_hosts) > 1 else ()

@@ -3,7 +3,8 @@
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Rules
 from holdfast.engines.database.etcd.build import build, data_folder, declare, expel, survive
 from holdfast.engines.database.etcd.faults import faults
-from holdfast.engines.database.etcd.probes import probes, reason_not_to_replace, violations
+from holdfast.engines.database.etcd.probes import probes, reason_not_to_replace
+from holdfast.engines.database.etcd.readings import violations
 from holdfast.engines.database.etcd.spec import check, outage, place, weaknesses
 from holdfast.engines.database.etcd.symptoms import SYMPTOMS
 

@@ -1,4 +1,4 @@
-"""The health probes of an etcd member, and the checks that compare the readings of all members."""
+"""The health probes of an etcd member, and the check that comes before its replacement."""
 
 from collections.abc import Mapping
 
@@ -16,17 +16,6 @@ def probes(context: Context) -> tuple[Probe, ...]:
     member_probe = Probe("etcd", collector, read_etcd, units=(UNIT,))
     broker_probe = Probe("locks", command("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
     return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)
-
-
-def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Report two leaders in one Raft term. That can happen only if one of the two has damaged data."""
-    leaders: dict[str, list[str]] = {}
-    for member, reading in sorted(readings.items()):
-        if reading.role == "leader":
-            leaders.setdefault(reading.facts.get("raft_term", ""), []).append(member.name)
-    return tuple(
-        f"two leaders in Raft term {term}: {' and '.join(names)}" for term, names in leaders.items() if len(names) > 1
-    )
 
 
 def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Answer, Output, Reading, State, parse_json_object
 from holdfast.core.contract.warnings import Code
 
@@ -63,3 +64,14 @@ def _parse_facts(status: Mapping[str, Any]) -> dict[str, str]:
     }
     facts = {name: str(status[key]) for key, name in fact_names.items() if key in status}
     return facts | {"share of store": f"{int(status.get('dbSize', 0)) / QUOTA_BYTES:.6f}"}
+
+
+def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Report two leaders in one Raft term. That can happen only if one of the two has damaged data."""
+    leaders: dict[str, list[str]] = {}
+    for member, reading in sorted(readings.items()):
+        if reading.role == "leader":
+            leaders.setdefault(reading.facts.get("raft_term", ""), []).append(member.name)
+    return tuple(
+        f"two leaders in Raft term {term}: {' and '.join(names)}" for term, names in leaders.items() if len(names) > 1
+    )

@@ -25,13 +25,8 @@ from holdfast.engines.database.mariadb.faults import MILESTONES, faults
 from holdfast.engines.database.mariadb.guarantees import guarantees
 from holdfast.engines.database.mariadb.migrations import migration_stall
 from holdfast.engines.database.mariadb.names import own_names
-from holdfast.engines.database.mariadb.probes import (
-    explain_irreplaceable,
-    find_split_brains,
-    inspections,
-    probes,
-    watches,
-)
+from holdfast.engines.database.mariadb.probes import explain_irreplaceable, inspections, probes, watches
+from holdfast.engines.database.mariadb.readings import find_split_brains
 from holdfast.engines.database.mariadb.recovery import has_database, restore, search, survive
 from holdfast.engines.database.mariadb.sites import forget_sites
 from holdfast.engines.database.mariadb.spec import GaleraOptions, check, check_sites, outage, weaknesses

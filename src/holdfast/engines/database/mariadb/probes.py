@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from functools import partial
-from itertools import combinations
 
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.inspection import Inspection
@@ -22,13 +21,11 @@ from holdfast.engines.database.inspection import make_inspection
 from holdfast.engines.database.mariadb.archive import find_store_terms
 from holdfast.engines.database.mariadb.inspection import read_sessions, read_totals
 from holdfast.engines.database.mariadb.names import own_names, ports_of
-from holdfast.engines.database.mariadb.readings import read_archive, read_member, read_vote
+from holdfast.engines.database.mariadb.readings import SERVING_ROLES, read_archive, read_member, read_vote
 from holdfast.engines.database.mariadb.service.key_query import KEYS_QUERY
 from holdfast.engines.database.mariadb.settings import split_parameters
 from holdfast.engines.database.mariadb.spec import GaleraOptions, is_arbitrator
 from holdfast.engines.database.statements import statement_inspections
-
-SERVING_ROLES = ("writer", "replica")
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -99,18 +96,6 @@ def watches(context: Context) -> tuple[Watch, ...]:
     layer = context.layer.name
     sample_by_answer = {"1": WatchSample(True), "0": WatchSample(False)}
     return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, sample_by_answer.get),)
-
-
-def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Report a split brain: two members that both serve, although neither counts the other as part of its cluster."""
-    members_seen_by = {
-        member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
-    }
-    return tuple(
-        f"{host} and {other} are in two separate clusters (split brain): the writes of one cluster will be lost"
-        for host, other in combinations(sorted(members_seen_by), 2)
-        if host not in members_seen_by[other].split(", ") and other not in members_seen_by[host].split(", ")
-    )
 
 
 def explain_irreplaceable(others: Mapping[Member, Reading]) -> str:

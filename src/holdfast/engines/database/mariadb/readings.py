@@ -2,13 +2,16 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from itertools import combinations
 from typing import Any
 
 from holdfast.core.contract.hooks.limits import warn_of_limits
+from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import APPLY_REMEDY, Answer, Reading, State, parse_json_object
 from holdfast.core.contract.warnings import Code, CodedWarning, by_code
 from holdfast.engines.backup import status
 
+SERVING_ROLES = ("writer", "replica")
 # Values of `wsrep_local_state`. A donor is sending a state transfer, and a synced member has all changes.
 _DONOR, _SYNCED = 2, 4
 
@@ -168,3 +171,15 @@ def _read_waiting_member(state: dict[str, Any], force_command: str) -> Reading:
             f"if it is gone for good, run this as root on this host to see what would be lost: {force_command}"
         )
     return Reading(State.DOWN, reason=reason, facts={"position": str(state["position"])}, remedy=remedy)
+
+
+def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Report a split brain: two members that both serve, although neither counts the other as part of its cluster."""
+    members_seen_by = {
+        member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
+    }
+    return tuple(
+        f"{host} and {other} are in two separate clusters (split brain): the writes of one cluster will be lost"
+        for host, other in combinations(sorted(members_seen_by), 2)
+        if host not in members_seen_by[other].split(", ") and other not in members_seen_by[host].split(", ")
+    )

@@ -16,7 +16,8 @@ from holdfast.engines.database.postgres.operations import (
     survive,
     switchover,
 )
-from holdfast.engines.database.postgres.probes import inspections, probes, reason_not_to_replace, violations, watches
+from holdfast.engines.database.postgres.probes import inspections, probes, reason_not_to_replace, watches
+from holdfast.engines.database.postgres.readings import violations
 from holdfast.engines.database.postgres.sites import forget_sites
 from holdfast.engines.database.postgres.spec import PostgresOptions, check, new_defaults, outage, weaknesses
 from holdfast.engines.database.postgres.steps import stop_requiring_replicas

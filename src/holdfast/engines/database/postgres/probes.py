@@ -99,17 +99,6 @@ def read_leader_sample(answer: str) -> WatchSample | None:
     return WatchSample(has_role=False) if answer == "replica" else None
 
 
-def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Return a message if several members accept writes. One of them will lose acknowledged writes."""
-    leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
-    if len(leaders) < 2:
-        return ()
-    names = " and ".join(
-        f"{member.name} (timeline {reading.facts.get('timeline', '?')})" for member, reading in leaders
-    )
-    return (f"two database leaders: {names}",)
-
-
 def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
     """Return why a member must not be replaced, or "", given the readings of the other members.
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from holdfast.common.progress import Progress
 from holdfast.core.contract.hooks.limits import warn_of_limits
+from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import APPLY_REMEDY, Answer, Reading, State
 from holdfast.core.contract.warnings import Code, CodedWarning, by_code
 
@@ -240,3 +241,14 @@ def _usage_facts(details: Mapping[str, Any]) -> dict[str, str]:
 
 def _count_streaming(status: Mapping[str, Any]) -> int:
     return sum(replica.get("state") == "streaming" for replica in status.get("replication", ()))
+
+
+def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Return a message if several members accept writes. One of them will lose acknowledged writes."""
+    leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
+    if len(leaders) < 2:
+        return ()
+    names = " and ".join(
+        f"{member.name} (timeline {reading.facts.get('timeline', '?')})" for member, reading in leaders
+    )
+    return (f"two database leaders: {names}",)

@@ -3,7 +3,8 @@
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Rules
 from holdfast.engines.edge.keepalived.build import build, check, declare, drain_host, outage, place
 from holdfast.engines.edge.keepalived.faults import MILESTONES, faults
-from holdfast.engines.edge.keepalived.probes import find_violations, probes
+from holdfast.engines.edge.keepalived.probes import probes
+from holdfast.engines.edge.keepalived.readings import find_violations
 from holdfast.engines.edge.keepalived.symptoms import SYMPTOMS
 
 # This component needs no switchover command: when keepalived stops, it sends a VRRP advertisement with priority 0,

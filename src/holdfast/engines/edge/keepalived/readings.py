@@ -1,5 +1,8 @@
 """Turn the answer of keepalived's probe into a reading."""
 
+from collections.abc import Mapping
+
+from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Answer, Reading, State
 
 HOLDER, STANDBY = "holder", "standby"
@@ -23,3 +26,9 @@ def read_vrrp(answer: Answer) -> Reading:
     if facts["unit"] in ("activating", "reloading"):
         return Reading(State.STARTING, role, "keepalived is starting", facts)
     return Reading(State.DOWN, role, f"keepalived is not running ({facts['unit']})", facts)
+
+
+def find_violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Report a violation if several hosts hold the address: clients would reach one of them at random."""
+    holders = [member.host for member, reading in sorted(readings.items()) if reading.role == HOLDER]
+    return (f"the floating address is held by {' and '.join(holders)} at once",) if len(holders) > 1 else ()

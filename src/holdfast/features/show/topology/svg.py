@@ -15,7 +15,7 @@ from holdfast.common.text import counted, format_list, unique
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading, State
 from holdfast.core.design.design import Design
-from holdfast.core.status import status as cluster_status
+from holdfast.core.status import judgement
 from holdfast.core.status.status import Status
 from holdfast.features.show.topology.curves import AttachmentPoints, curve_path, drawable_links, peer_path
 from holdfast.features.show.topology.layout import (
@@ -40,11 +40,11 @@ _LABEL_LINE_HEIGHT = 15
 _SMALL_CHAR_WIDTH = 6.6
 _FAILED_STATES = (State.DOWN, State.UNKNOWN)
 _HEALTH_STATE: Mapping[str, State] = {
-    cluster_status.HEALTHY: State.OK,
-    cluster_status.DEGRADED: State.DEGRADED,
-    cluster_status.DOWN: State.DOWN,
-    cluster_status.UNSAFE: State.DOWN,
-    cluster_status.UNKNOWN: State.UNKNOWN,
+    judgement.HEALTHY: State.OK,
+    judgement.DEGRADED: State.DEGRADED,
+    judgement.DOWN: State.DOWN,
+    judgement.UNSAFE: State.DOWN,
+    judgement.UNKNOWN: State.UNKNOWN,
 }
 
 

@@ -6,7 +6,8 @@ from dataclasses import dataclass, replace
 
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading, State
-from holdfast.core.status.status import UNREACHABLE, Status
+from holdfast.core.status.judgement import UNREACHABLE
+from holdfast.core.status.status import Status
 from holdfast.testing.drills.record import Moment
 
 # Numbers are masked when alarms are compared, so that "4 MiB behind" and "5 MiB behind" are the same alarm.
