@@ -41,6 +41,7 @@ def shop(tmp_path_factory):
     with own_cluster(tmp_path_factory, "console", SPEC, "till") as cluster:
         # The log server is built from its source.
         cluster.holdfast("apply", "-y", timeout_s=900)
+        cluster.healthy(300)
         sql(cluster, POSTGRES, *CREATE_TABLES)
         yield cluster
 
@@ -123,8 +124,8 @@ def test_the_tunnel_moves_on_when_its_host_dies(shop, tunnel, owner, tmp_path):
     owner.wait_for("#headline", "Customers are served", 120)
     shop.lab.power_off("b")
     try:
-        owner.wait_for("#contact", "No contact since", 18)
-        assert "It is not known" in owner.text("#headline")
+        # In one look, because the tunnel may be back a moment later.
+        owner.wait_for("main:has(#headline.grey) #contact", "No contact since", 18)
         owner.browser.save_screenshot(tmp_path / "no-contact.png")
         # The same page, with the same session.
         owner.wait_for("#headline", "b does not answer", 90)

@@ -28,6 +28,13 @@ SETTINGS = {
     "cluster": "acme",
     "hosts": {"a": "a", "b": "b"},
     "logs": {},
+    "site": {
+        "members": [["postgres", "a"]],
+        "vital": ["postgres"],
+        "violations": {},
+        "has_vip": False,
+        "has_sites": False,
+    },
     "applications": {"shop": {"database": "app_shop", "units": "^app-shop"}},
     "figures": ["a:9090", "b:9090"],
     "charts": [["Memory", "%", "memory"]],
@@ -87,15 +94,17 @@ def test_a_warning_keeps_the_remedy_of_its_member():
         sample("up", 1),
         sample("node_textfile_mtime_seconds", time.time()),
         sample("holdfast_member_state", 4, **labels),
-        sample("holdfast_member_reason", 1, reason="stopped", remedy="start it", **labels),
+        sample("holdfast_member_reason", 1, reason="stopped", remedy="start it on that host", **labels),
         sample("holdfast_member_warning", 1, code="LIMIT_NEAR", warning="few ids", **labels),
     )
-    assert (found["members"][0]["remedy"], found["down_everywhere"]) == ("start it", ["postgres"])
+    assert found["members"][0]["remedy"] == "start it on a"
+    assert found["headline"]["title"] == "postgres is down on all hosts"
 
 
 def test_without_metrics_no_host_is_called_dead():
     found = overview(MetricsServers({}), {})
-    assert (found["failure"], found["hosts"], found["applications"][0]["state"]) == ("a: no answer", [], "unknown")
+    assert (found["headline"]["tone"], found["hosts"], found["applications"][0]["state"]) == ("grey", [], "unknown")
+    assert "a: no answer" in found["detail"]
 
 
 def test_one_server_fills_the_gaps_of_the_other_and_no_gap_is_bridged():

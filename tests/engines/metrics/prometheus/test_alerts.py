@@ -124,6 +124,7 @@ def test_what_a_member_says_is_one_line_of_metrics() -> None:
     assert lines == [
         'holdfast_member_state{member="x",vital="true"} 4\n',
         'holdfast_member_role{member="x",vital="true",role="leader"} 1\n',
+        'holdfast_member_claim{member="x",role="leader"} 1\n',
         'holdfast_member_reason{member="x",vital="true",reason="it \\"hangs\\" for 5 s",remedy="wait"} 1\n',
         'holdfast_member_fact{member="x",vital="true",fact="lag"} 7\n',
         'holdfast_member_state{member="y",vital="false"} 0\n',

@@ -1,7 +1,7 @@
 """dashboard: the web console, which shows whether customers are served, why not, and alerts, charts and logs."""
 
 from holdfast.core.contract.component import Component, Monitoring
-from holdfast.engines.metrics.dashboard.build import build, declare, place, web_console
+from holdfast.engines.metrics.dashboard.build import build, declare, list_members, place, web_console
 from holdfast.engines.metrics.dashboard.probes import probes
 
 component = Component(
@@ -13,5 +13,5 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    monitoring=Monitoring(web_console=web_console),
+    monitoring=Monitoring(monitor_site=list_members, web_console=web_console),
 )

@@ -2,9 +2,10 @@
 
 import json
 from collections.abc import Iterable
+from dataclasses import asdict
 
 from holdfast.config.spec import Host, Layer, Spec
-from holdfast.core.contract.context import Context, Declaration, Need, Offer
+from holdfast.core.contract.context import Context, Declaration, Need, Neighbour, Offer
 from holdfast.core.contract.hooks.monitoring import PAGE_PORT, MetricsTerms, MonitoringOptions, Page, WebConsole
 from holdfast.core.contract.kinds import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
 from holdfast.core.contract.parts import (
@@ -95,6 +96,19 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_restarting_file(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC_FILES),
         *_unit_parts(page),
     )
+
+
+def list_members(context: Context, members: tuple[Neighbour, ...]) -> tuple[Part, ...]:
+    """Return the file with what the console needs to know of the design, to judge the site as `status` does."""
+    site = {
+        # A member without probes has no metrics.
+        "members": sorted((each.member.component, each.member.host) for each in members if each.probes),
+        "vital": sorted({each.member.component for each in members if each.vital}),
+        "violations": {each.member.component: asdict(each.violations) for each in members if each.violations},
+        "has_vip": bool(context.spec.edge.vip),
+        "has_sites": bool(context.spec.sites),
+    }
+    return (_restarting_file(f"{FOLDER}/site.json", json.dumps(site, sort_keys=True) + "\n"),)
 
 
 def _private_file(name: str, content: str) -> File:

@@ -8,7 +8,9 @@ import ssl
 import sys
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from holdfast.host.waiting import FOREVER, holds_within
 
@@ -25,7 +27,7 @@ FIRST_SOCKET_FD = 3
 def main() -> None:
     """Serve until `IDLE_TIMEOUT_S` have passed without a request."""
     folder = Path(sys.argv[1])
-    settings = json.loads((folder / "settings.json").read_text())
+    settings = read_settings(folder)
     ConsoleHandler.sources = Sources(settings, folder)
     logouts = Logouts(ConsoleHandler.sources, LOGOUTS_FILE)
     ConsoleHandler.login = Login(settings["users"], settings["sessions"], logouts)
@@ -38,6 +40,14 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     # Keep serving while requests arrive.
     holds_within(lambda: time.monotonic() - ConsoleHandler.last_request_s >= IDLE_TIMEOUT_S, FOREVER, interval_s=5)
+
+
+def read_settings(folder: Path) -> dict[str, Any]:
+    """Return the settings. During an update this program arrives first, so they may lack what is new."""
+    settings = {"applications": {}, "site": {}, **json.loads((folder / "settings.json").read_text())}
+    with suppress(FileNotFoundError):
+        settings["site"] = json.loads((folder / "site.json").read_text())
+    return settings
 
 
 def make_tls_context(folder: Path) -> ssl.SSLContext:

@@ -11,7 +11,7 @@ from holdfast.engines.metrics.silences import find_acknowledger
 
 from .forecast import HORIZON_DAYS, forecast_exhaustion
 from .history import LEADER_ROLES, deduplicate_actions, find_host_outages, find_leader_changes
-from .overview import JsonObject, describe_alert, overview
+from .overview import IS_CHECKED, JsonObject, describe_alert, overview
 from .parameters import DAY_S, HOUR_S, QueryParameters, read_application, read_period
 from .searches import logs, paths
 from .sources import Sources, SourceUnavailableError
@@ -84,7 +84,8 @@ def background(sources: Sources, parameters: QueryParameters) -> JsonObject:
         for unit in ("seconds", "calls")
     )
     slowest = sorted(seconds.keys() & calls.keys(), key=lambda text: -seconds[text])[:MAX_STATEMENTS]
-    facts = sources.samples(f'holdfast_member_fact{{member="{name}", fact=~"(worker|job) .+|queued jobs"}}')
+    selector = f'holdfast_member_fact{{member="{name}", fact=~"(worker|job) .+|queued jobs"}}'
+    facts = sources.samples(f"{selector} and {IS_CHECKED}")
     by_fact = group_by_key((labels["fact"], (labels["host"], value)) for labels, value in facts)
     return {
         "statements": [{"statement": text, "seconds": seconds[text], "calls": calls[text]} for text in slowest],

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.core.contract.hooks.inspection import SCOPES_FILE
-from holdfast.core.contract.probes import PROBES_FILE, SEVERITY, Reading, State
+from holdfast.core.contract.probes import COMPARED_FACTS, PROBES_FILE, SEVERITY, Reading, State
 from holdfast.engines.metrics.prometheus.readings import ACTIVE_TARGETS, ALL_TARGETS, PAUSED_JOBS
 from holdfast.host import files
 from holdfast.host.health import collect_readings
@@ -33,6 +33,8 @@ def format_metrics(member_readings: Mapping[str, Reading], is_vital: Mapping[str
         )
         if reading.role:
             yield format_sample("member_role", labels | {"role": reading.role})
+            compared = {name: reading.facts[name] for name in COMPARED_FACTS if name in reading.facts}
+            yield format_sample("member_claim", {"member": member, "role": reading.role} | compared)
         if reading.state is not State.OK:
             yield format_sample(
                 "member_reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy}
