@@ -116,7 +116,9 @@ def write_lines(rig: Rig, word: str, count: int = 20) -> list[str]:
 def write_odd_lines(rig: Rig) -> list[str]:
     rig.run("systemd-cat", "--identifier=trial", stdin="\n".join(ODD_LINES) + "\n")
     rig.run("systemd-cat", "printf", "no UTF-8: \\377\\n")
-    return ODD_LINES
+    secrets = "trace postgresql://app:{0}@127.0.0.1/app DB_PASSWORD={0} {{'password': '{0}'}}"
+    rig.run("systemd-cat", "--identifier=trial", stdin=secrets.format("hunter2") + "\n")
+    return [*ODD_LINES, secrets.format("*")]
 
 
 def read_probe(rig: Rig, name: str) -> Reading:
