@@ -12,12 +12,13 @@ from holdfast.core.contract.parts import File
 from holdfast.core.contract.probes import Reading, State
 from holdfast.core.contract.task import Task
 from holdfast.core.errors import RunError
-from holdfast.core.status.status import derive_status
+from holdfast.core.status.output import list_problems
+from holdfast.core.status.status import derive_status, summarize_problems
 from holdfast.engines.database.postgres.service import standby
 from holdfast.engines.edge.haproxy.build import CONFIG, SESSIONS_PROGRAM, build
 from holdfast.features.sites.switch import find_term_keepers, list_removal_obstacles, plan_site_switch
 from holdfast.host import records
-from tests.support.cluster_files import build_spec
+from tests.support.cluster_files import build_design, build_spec
 from tests.support.sites import FILE, design
 
 
@@ -150,6 +151,25 @@ def test_health_is_that_of_the_site_in_charge() -> None:
     assert derive_status(design(), burnt | seen(NORTH, "", "z")).health == "down"
     assert derive_status(design(), burnt | seen(SOUTH, "z", "z")).serving
     assert derive_status(design(), well | seen(NORTH, "a", "abc") | seen(SOUTH, "z", "z")).health == "unsafe"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("lag_s", "holders", "reason"),
+    [
+        (60, "az", "database on z is more than 10 s behind"),
+        (1, "a", "no host holds its floating address 10.92.0.100"),
+    ],
+)
+def test_the_reason_why_the_standby_site_is_degraded_comes_first(lag_s: float, holders: str, reason: str) -> None:
+    both = build_design(FILE.replace("{standby: true}", "{standby: true, vip: 10.92.0.100}"))
+    readings = dict.fromkeys(both.members, Reading(State.OK)) | seen(NORTH, "a", lag_s=lag_s)
+    status = derive_status(
+        both, readings | {Member("keepalived", host): Reading(State.OK, "holder") for host in holders}
+    )
+    assert status.health == "degraded"
+    assert reason in list_problems(status)[0].reason
+    assert reason in summarize_problems(status)
 
 
 def test_histories_are_compared_by_where_timelines_began_and_who_wrote_them() -> None:

@@ -21,9 +21,10 @@ from holdfast.core.contract.hooks.site_state import (
 from holdfast.core.contract.hooks.traffic import Traffic
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import NEXT_PATCH_FACT, Reading, State
-from holdfast.core.contract.warnings import DEGRADING_CODES, Code, by_code
+from holdfast.core.contract.warnings import Code, by_code
 from holdfast.core.design.design import Design
 from holdfast.core.status.judgement import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, Judgement
+from holdfast.core.status.remedies import REASON_CODES
 
 # How long a caller waits for non-vital members to become healthy. A member is vital if customers depend on it.
 NON_VITAL_WAIT_S = 15.0
@@ -180,6 +181,11 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
         reading.facts.get(NOT_READY_FACT) for reading in readings.values()
     )
     health = DEGRADED if active.health == HEALTHY and not is_standby_ready else active.health
+    if standby.vip and not standby.vip_holder:
+        # The headline shows only the address of the site in charge.
+        text = f"the standby site is not ready: no host holds its floating address {standby.vip}"
+        member = next(member for member, _ in standby.members if design.components[member.component].kind == "edge")
+        readings = {**readings, member: with_warning(readings[member], Code.STANDBY_SITE_NOT_READY, text)}
     facts = (fact for _, reading in standby.members for fact in reading.facts.items())
     return replace(
         active,
@@ -223,7 +229,7 @@ def summarize_problems(status: Status | None) -> str:
         if reading.state is not State.OK
     ]
     warnings = ((member, warning) for member, reading in status.members for warning in reading.warnings.items())
-    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in DEGRADING_CODES]
+    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in REASON_CODES]
     suffix = f" and {len(problems) - 2} more" if len(problems) > 2 else ""
     summary = "; ".join([*status.violations, *problems[:2]]) + suffix
     return summary or status.health
