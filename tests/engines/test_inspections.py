@@ -73,7 +73,7 @@ def test_the_top_user_of_a_busy_processor_is_shown_even_if_it_is_no_suspect() ->
     assert "most used by gzip (cron.service)" in read_host_load(BUSY_HOST, "a").figures[0]
 
 
-QUEUE = {"lengths": {"receipts": 17}, "growth": 9, "still_s": 61, "has_idle_worker": False, "has_blocking_pops": True}
+QUEUE = {"lengths": {"receipts": 17}, "growth": 9, "still_s": 61, "has_idle_worker": False, "is_watched": True}
 HUNG = [{"unit": "app-worker-pdf.service", "peer": "192.0.2.7:443", "unanswered_s": 70}]
 
 
@@ -82,12 +82,12 @@ HUNG = [{"unit": "app-worker-pdf.service", "peer": "192.0.2.7:443", "unanswered_
     [
         ({}, 0, HUNG, True),
         ({}, 0, [], True),
-        ({"has_blocking_pops": False}, 0, HUNG, True),
+        ({"is_watched": False}, 0, HUNG, True),
         # A long job; a batch of slow jobs; a list that is no queue; a worker that empties its queue now and then.
         ({}, 0.9, [], False),
         ({"growth": 0}, 0, HUNG, False),
         ({"has_idle_worker": True}, 0, [], False),
-        ({"has_blocking_pops": False}, 0, [], False),
+        ({"is_watched": False}, 0, [], False),
         ({"still_s": 10}, 0, [], False),
     ],
 )

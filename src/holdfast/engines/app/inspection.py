@@ -123,7 +123,7 @@ def read_progress(answer: Answer, application: str, host: str, services: Mapping
     stalls = [
         f"the workers of {application} make no progress: {'; '.join((text, *waits[:1]))}"
         for queue, text in _find_standstills(answer)
-        if queue["growth"] >= STALLED_GROWTH and (queue["has_blocking_pops"] or waits)
+        if queue["growth"] >= STALLED_GROWTH and (queue["is_watched"] or waits)
     ]
     facts = {"queued jobs": str(_count_jobs(answer))} if answer["queues"] else {}
     return Reading(State.OK, facts=facts, warnings={Code.WORKERS_STALLED: stalls[0]} if stalls else {})
@@ -145,13 +145,18 @@ def _count_jobs(answer: Answer) -> int:
 
 
 def _find_standstills(answer: Answer) -> Iterator[tuple[Answer, str]]:
-    """Yield each cache in which jobs wait although this host's workers use no processor, with a description."""
+    """Yield each store in which jobs wait although this host's workers use no processor, with a description."""
     if not answer["processes"] or sum(process["cpu"] for process in answer["processes"]) >= IDLE_CPU_SHARE:
         return
     for queue in answer["queues"]:
-        if queue["lengths"] and not queue["has_idle_worker"] and queue["still_s"] >= STANDSTILL_S:
+        if is_standing_still(queue):
             name, length = Counter(queue["lengths"]).most_common(1)[0]
             yield queue, f"{length} jobs wait in {mask_values(name)[:40]}, and none is being taken"
+
+
+def is_standing_still(queue: Answer) -> bool:
+    """Return whether jobs wait in a store, and no worker has taken one or asked for one lately."""
+    return bool(queue["lengths"] and not queue["has_idle_worker"] and queue["still_s"] >= STANDSTILL_S)
 
 
 def _find_worker_waits(answer: Answer, host: str, services: Mapping[str, str]) -> Iterator[Suspect]:

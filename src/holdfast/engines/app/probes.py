@@ -19,6 +19,7 @@ from holdfast.core.contract.probes import (
     http_request,
 )
 from holdfast.core.contract.services import ANY_ANSWER_PATH, TCP_HEALTH
+from holdfast.engines.app.clients import client_logins
 from holdfast.engines.app.inspection import read_answers, read_application, read_progress, read_workers
 from holdfast.engines.app.php import SOCKET_DIR
 from holdfast.engines.app.readings import (
@@ -50,7 +51,7 @@ from holdfast.engines.app.workers import guard_command, guard_unit_name, workers
 
 # The probe of a single instance also queries etcd, which may take two seconds while one of etcd's hosts is down.
 INSTANCE_TIMEOUT_S = LOCAL_REQUEST_TIMEOUT_S + 3
-# The probe of the workers' progress waits for each cache, and then may sample their processes.
+# The probe of the workers' progress waits for each store, and then may sample their processes.
 PROGRESS_TIMEOUT_S = 8.0
 
 
@@ -73,7 +74,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if options.image:
         collect_dates = Call(f"{__package__}.service.image_age:collect", {"image": current_release(context.layer)})
         reports += (Probe("image", collect_dates, read_image_age),)
-    if options.workers and cache_layers_by_variable(context.spec, context.layer):
+    if options.workers and client_logins(context):
         services = _name_services(context)
         read = partial(read_progress, application=context.layer.name, host=context.host.name, services=services)
         reports += (
@@ -192,10 +193,16 @@ def _collect_workers(context: Context, is_thorough: bool) -> Call:
     jobs = [f"{app_name(layer)}-job-{name}.service" for name in AppOptions.of(layer).schedule]
     # A cache may have two variables.
     variables = {cache: name for name, cache in cache_layers_by_variable(context.spec, layer).items()}
+    database = None
+    if units and (login := client_logins(context).get("database")):
+        # The application controls the answers, so the client has only the application's rights.
+        as_user = ("setpriv", f"--reuid={app_name(layer)}", f"--regid={app_name(layer)}", "--clear-groups")
+        database = {"argv": (*as_user, *login.argv), "password_variable": login.client.password_variable}
     options = {
         "units": units + jobs if is_thorough else units,
         "environment_file": environment_file(layer),
         "variables": sorted(variables.values()) if units else [],
+        "database": database,
         "is_thorough": is_thorough,
     }
     return Call(f"{__package__}.service.workers:collect", options)
