@@ -208,42 +208,46 @@ tests:
     input_series:
       - {series: 'holdfast_judged_time_seconds{host="a"}', values: 0+5x100}
       - {series: 'holdfast_judged_time_seconds{host="b"}', values: 0x100}
-      - {series: 'holdfast_application_alerting{application="shop",alert="RequestsFail",host="a"}', values: 1x40 stale}
-      - {series: 'holdfast_application_alerting{application="shop",alert="RequestsFail",host="b"}', values: 1x100}
+      - {series: 'holdfast_application_alerting{application="shop",incident="1",alert="RequestsFail",host="a"}', values: 1x40 stale}
+      - {series: 'holdfast_application_alerting{application="shop",incident="1",alert="RequestsFail",host="b"}', values: 1x100}
       - {series: 'holdfast_application_state{application="shop",state="down",host="a"}', values: 1x100}
-      - {series: 'holdfast_application_problem{application="shop",alert="RequestsFail",rank="1",what="less",host="a"}', values: 0x100}
-      - {series: 'holdfast_application_problem{application="shop",alert="RequestsFail",rank="0",what="GET / fails",host="b"}', values: 0x100}
-      - {series: 'holdfast_application_cause{application="shop",rank="0",weak="false",cause="c is full",evidence="0 MB",remedy="clean c",host="a"}', values: 0x100}
-      - {series: 'holdfast_application_alerting{application="blog",alert="RequestsSlow",host="a"}', values: 1x100}
-      - {series: 'holdfast_application_problem{application="blog",alert="RequestsSlow",rank="0",what="slow",host="a"}', values: 0x100}
-      - {series: 'holdfast_application_alerting{application="blog",alert="TrafficStopped",host="a"}', values: 1x100}
-      - {series: 'holdfast_application_alerting{application="blog",alert="CheckFails",host="a"}', values: 1x100}
+      - {series: 'holdfast_application_problem{application="shop",incident="1",alert="RequestsFail",rank="1",what="less",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_problem{application="shop",incident="1",alert="RequestsFail",rank="0",what="GET / fails",host="b"}', values: 0x100}
+      - {series: 'holdfast_application_cause{application="shop",incident="1",rank="0",weak="false",cause="c is full",evidence="0 MB",remedy="clean c",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_alerting{application="shop",incident="2",alert="RequestsFail",host="a"}', values: 1x40 stale}
+      - {series: 'holdfast_application_problem{application="shop",incident="2",alert="RequestsFail",rank="2",what="POST /pay fails",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_alerting{application="blog",incident="1",alert="RequestsSlow",host="a"}', values: 1x100}
+      - {series: 'holdfast_application_problem{application="blog",incident="1",alert="RequestsSlow",rank="0",what="slow",host="a"}', values: 0x100}
+      - {series: 'holdfast_application_alerting{application="blog",incident="1",alert="TrafficStopped",host="a"}', values: 1x100}
+      - {series: 'holdfast_application_alerting{application="blog",incident="1",alert="CheckFails",host="a"}', values: 1x100}
     alert_rule_test:
       - alertname: RequestsFail
         eval_time: 30s
         exp_alerts:
-          - exp_labels: {severity: critical, follows: "false", application: shop}
+          - exp_labels: {severity: critical, follows: "false", application: shop, incident: "1"}
             exp_annotations:
               runbook: holdfast runbook requestsfail
               what: "shop is down: GET / fails"
               cause: "Most likely cause: c is full (0 MB)"
               remedy: clean c
+          - exp_labels: {severity: critical, follows: "false", application: shop, incident: "2"}
+            exp_annotations: {what: "shop is down: POST /pay fails", cause: &none No cause has been found yet, remedy: &diagnose run holdfast diagnose, runbook: holdfast runbook requestsfail}
       - alertname: RequestsFail
         eval_time: 5m
       - alertname: RequestsSlow
         eval_time: 30s
         exp_alerts:
-          - exp_labels: {severity: warning, follows: "false", application: blog}
-            exp_annotations: {what: "blog: slow", cause: &none No cause has been found yet, remedy: &diagnose run holdfast diagnose, runbook: holdfast runbook requestsslow}
+          - exp_labels: {severity: warning, follows: "false", application: blog, incident: "1"}
+            exp_annotations: {what: "blog: slow", cause: *none, remedy: *diagnose, runbook: holdfast runbook requestsslow}
       - alertname: TrafficStopped
         eval_time: 30s
         exp_alerts:
-          - exp_labels: {severity: critical, follows: "false", application: blog}
+          - exp_labels: {severity: critical, follows: "false", application: blog, incident: "1"}
             exp_annotations: {what: "blog: customers are affected", cause: *none, remedy: *diagnose, runbook: holdfast runbook trafficstopped}
       - alertname: CheckFails
         eval_time: 30s
         exp_alerts:
-          - exp_labels: {severity: critical, follows: "false", application: blog}
+          - exp_labels: {severity: critical, follows: "false", application: blog, incident: "1"}
             exp_annotations: {what: "blog: customers are affected", cause: *none, remedy: *diagnose, runbook: holdfast runbook checkfails}
 
   # The job on b fails once, in a failover, and one health check sees it.

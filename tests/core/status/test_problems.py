@@ -154,7 +154,7 @@ def test_a_few_customers_who_wait_for_a_hung_site_raise_an_alert(tmp_path: Path)
     hits = [Hit(step / 10, PROXY, "GET", "/") for step in range(2000)]
     hits += [Hit(200 + 16 * turn + each / 10, PROXY, "GET", "/", 499, 15) for turn in range(9) for each in range(13)]
     (traffic,) = judge(tmp_path, hits, [200 + JUDGED_WITHIN_S])
-    assert alerts([traffic]) == ["GET / fails: 100 % of 104 requests got no answer"]
+    assert alerts([traffic]) == ["GET / fails: 100 % of about 100 requests got no answer"]
     assert traffic.state == "down"
 
 

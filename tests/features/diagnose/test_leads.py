@@ -11,7 +11,7 @@ import pytest
 from holdfast.config.load import load
 from holdfast.core.contract.hooks.inspection import Observation, Stage, Strength, Suspect
 from holdfast.core.contract.hooks.log_templates import Severity
-from holdfast.core.contract.hooks.traffic import Outcome, Traffic, Trouble
+from holdfast.core.contract.hooks.traffic import Harm, Outcome, Problem, Traffic, Trouble
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading, State
 from holdfast.core.contract.warnings import Code
@@ -253,6 +253,20 @@ def test_a_warning_that_lowers_the_health_is_given_as_its_reason(design, code):
         f"Main problem\n  app on a: it is late (similar on b, c)\n  → what to do: holdfast runbook {code.name}"
         in text
     )
+
+
+def test_the_fault_of_a_store_that_the_application_does_not_use_hides_no_error(design):
+    examination = examine(design, ERRORS, [LOCK], [APP_ERROR])
+    assert name_cause(examination) == "a session blocks"
+    places = {**examination.places, "app": replace(examination.places["app"], uses=())}
+    assert name_cause(replace(examination, places=places)) == "app logs: Error: no order"
+
+
+def test_a_failed_check_of_a_site_without_visitors_gets_its_cause(design):
+    check = Problem(Harm.CHECK, "https://shop.test/", "it answers 500", 30, True, count=3, statuses=("500",))
+    traffic = Traffic("app", 0, 0, None, None, None, problems=(check,))
+    examination = replace(examine(design, None, logs=[replace(APP_ERROR, count=3)]), traffic=(traffic,))
+    assert name_cause(examination) == "app logs: Error: no order"
 
 
 def test_finding_nothing_says_what_was_examined(design):

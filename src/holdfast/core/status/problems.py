@@ -22,6 +22,7 @@ from holdfast.core.contract.hooks.traffic import (
     Problem,
     Request,
     classify_request,
+    format_roughly,
     format_share,
     is_asset,
 )
@@ -271,10 +272,10 @@ class _Episode:
             now_ms, usual_ms = (
                 median(request.duration_s for request in side) * 1000 for side in (self.affected, self.earlier)
             )
-            evidence = f"{now_ms:.0f} ms (before: {usual_ms:.0f} ms)"
+            evidence = f"{format_roughly(now_ms)} ms (before: {format_roughly(usual_ms)} ms)"
         else:
             answer = "no answer" if statuses == ("499",) else ", ".join(statuses)
-            evidence = f"{format_share(self.share)} of {_weight(self.requests):.0f} requests got {answer}"
+            evidence = f"{format_share(self.share)} of {format_roughly(_weight(self.requests))} requests got {answer}"
         if is_sum(self.route):
             routes = Counter(map(route_of, self.affected)).most_common(3)
             evidence += f", such as {', '.join(route for route, _ in routes)}"

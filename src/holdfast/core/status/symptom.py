@@ -14,6 +14,9 @@ from holdfast.core.status.examination import Examination, find_onset_age_s
 # The weight that a possible cause loses if it does not fit the symptom: the affected requests do not depend on its
 # component, or it explains slow requests whereas the requests fail at once.
 MISMATCH_PENALTY = 15
+# An application or a store that the affected requests never reach loses more. Its own fault, however certain, must
+# not hide the error that the affected application logs.
+_UNUSED_LAYER_PENALTY = 35
 # An event coincides with the onset if the two are at most this far apart. The onset is known to a few seconds.
 COINCIDENCE_S = 15.0
 
@@ -48,8 +51,10 @@ class Symptom:
         return self.places[component].stage if component in self.places else Stage.HOST
 
     def penalty_for(self, component: str) -> int:
-        """Return `MISMATCH_PENALTY` if the affected requests do not depend on a component, and otherwise 0."""
-        return 0 if component in self.components else MISMATCH_PENALTY
+        """Return the weight that a component's leads lose; 0 if the affected requests depend on it."""
+        if component in self.components:
+            return 0
+        return MISMATCH_PENALTY if self.stage_of(component) is Stage.HOST else _UNUSED_LAYER_PENALTY
 
     def is_at_onset(self, age_s: float | None) -> bool:
         """Return whether an event that happened ``age_s`` ago coincides with the onset."""
@@ -89,6 +94,8 @@ def _find_involved_components(examination: Examination) -> frozenset[str]:
     affected = {name for name, place in places.items() if place.application in applications}
     if not affected:
         return frozenset(places)
+    # An internal service has stores of its own.
+    affected |= {name for own in affected for name in places[own].uses if name in places and places[name].application}
     shared_stages = (Stage.EDGE, Stage.ROUTER, Stage.HOST)
     shared = {name for name, place in places.items() if place.is_vital and place.stage in shared_stages}
     return frozenset(affected | shared).union(*(places[name].uses for name in affected))

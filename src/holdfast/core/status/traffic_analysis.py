@@ -27,6 +27,7 @@ from holdfast.core.contract.hooks.traffic import (
     Request,
     Traffic,
     Trouble,
+    format_roughly,
     merge_buckets,
 )
 from holdfast.core.status.comparison import MIN_COUNT, find_scanners, has_failed
@@ -137,7 +138,7 @@ def _find_stop(buckets: Sequence[Bucket]) -> Iterator[Problem]:
             _total(period) <= rate * (period[-1].oldest_s - period[0].newest_s) / 20 for period in periods
         )
         if is_silent and not _total(since, "closed"):
-            evidence = f"{_total(since)} requests, where about {rate * silent_s:.0f} were to be expected"
+            evidence = f"almost no request came, where {format_roughly(rate * silent_s)} were to be expected"
             yield Problem(Harm.STOPPED, "", evidence, silent_s, is_lasting=True)
             return
 

@@ -21,7 +21,7 @@ from holdfast.engines.metrics.dashboard.service.__main__ import read_settings
 from holdfast.engines.metrics.dashboard.service.answers import charts
 from holdfast.engines.metrics.dashboard.service.sources import SourceUnavailableError
 from holdfast.engines.metrics.prometheus.service.members import format_metrics
-from holdfast.engines.metrics.prometheus.service.verdict import format_verdict
+from holdfast.engines.metrics.prometheus.service.verdict import Finding, format_verdict, number_incidents
 from tests.support import sites
 from tests.support.cluster_files import build_design, cluster_file
 from tests.support.views import shown
@@ -57,7 +57,7 @@ def parse(lines, host):
 
 def ask_console(readings, dead, traffic):
     """Answer as Prometheus does if nothing has changed for minutes."""
-    samples = list(parse(format_verdict(traffic, (), 0), "a"))
+    samples = list(parse(format_verdict(traffic, number_incidents(traffic.problems, {}), Finding()), "a"))
     samples += parse([f"holdfast_judged_time_seconds{{}} {time.time()}\n"], "a")
     samples += parse([f'holdfast_application_requests_per_second{{application="app"}} {traffic.rate}\n'], "a")
     for host in sorted(set("abc") - set(dead)):

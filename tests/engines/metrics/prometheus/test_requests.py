@@ -1,9 +1,11 @@
 """The servers' judgement of requests: its settings, the named URLs, and the metrics that carry the verdict."""
 
+import re
 import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,9 +17,10 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File, unescape_content
 from holdfast.core.status.traffic_analysis import assess_logs
 from holdfast.engines.metrics.prometheus.requests import SETTINGS
+from holdfast.engines.metrics.prometheus.service import requests
 from holdfast.engines.metrics.prometheus.service.checks import Checker, UrlCheck, find_failure
-from holdfast.engines.metrics.prometheus.service.requests import RequestsSettings
-from holdfast.engines.metrics.prometheus.service.verdict import format_verdict
+from holdfast.engines.metrics.prometheus.service.requests import Judge, RequestsSettings
+from holdfast.engines.metrics.prometheus.service.verdict import Finding, format_verdict, number_incidents
 from holdfast.host import records
 from tests.support.cluster_files import build_design
 
@@ -60,6 +63,7 @@ class Site(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         answers = {
             "/loop": (302, {"Location": "/loop"}),
+            "/port": (302, {"Location": "http://other.example:1/"}),
             "/moved": (301, {"Location": "/"}),
             "/cookie": (200, {}) if self.headers["Cookie"] else (302, {"Location": "/cookie", "Set-Cookie": "a=1"}),
             "/closed": (503, {"X-Holdfast-Mode": "maintenance"}),
@@ -90,6 +94,7 @@ def site() -> Iterator[str]:
         ("/moved", {"contains": "Welcome"}, ""),
         ("/moved", {"status": 301}, ""),
         ("/cookie", {}, ""),
+        ("/port", {"contains": "Welcome"}, ""),
         ("/closed", {}, ""),
         ("/", {"contains": "Cart"}, "its answer lacks the text 'Cart'"),
         ("/", {"status": 401}, "it answers 200 instead of 401"),
@@ -98,7 +103,7 @@ def site() -> Iterator[str]:
     ],
 )
 def test_a_check_says_what_is_wrong(site: str, path: str, options: dict[str, object], failure: str) -> None:
-    assert find_failure(UrlCheck("shop", site + path, **options), ["127.0.0.1"]) == failure
+    assert find_failure(UrlCheck("shop", site + path, **options), ["127.0.0.1"])[0] == failure
 
 
 def test_a_check_that_fails_twice_lowers_the_state_until_its_result_is_old(site: str) -> None:
@@ -116,10 +121,46 @@ def test_a_check_that_fails_twice_lowers_the_state_until_its_result_is_old(site:
 def test_only_a_lasting_problem_raises_an_alert_and_its_texts_are_no_markup() -> None:
     problems = (Problem(Harm.FAILS, "GET /", '"x"', 70, True), Problem(Harm.SLOW, "GET /a", "2 s", 30, False))
     cause = Lead(80, "log", Stage.HOST, ("a",), "[a](b)\n<!channel>", ("3 times",), "mend it")
-    lines = list(format_verdict(Traffic("shop", 100, 1, 1, 1, 1, problems=problems), [cause], 90))
+    traffic = Traffic("shop", 100, 1, 1, 1, 1, problems=problems)
+    lines = list(format_verdict(traffic, number_incidents(problems, {}), Finding(1, 90, [cause])))
     assert [line for line in lines if "_alerting" in line] == [
-        'holdfast_application_alerting{application="shop",alert="RequestsFail"} 1\n'
+        'holdfast_application_alerting{application="shop",alert="RequestsFail",incident="1"} 1\n'
     ]
     assert lines[1].endswith('route="GET /",what="GET / fails: \\"x\\""} 30\n')
     assert not set("<>[]") & set(lines[-1])
     assert lines[-1].count("\n") == 1
+
+
+def test_a_page_that_stays_broken_is_rarely_examined_and_hides_no_later_outage(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The edges' logs and the examinations are imitated."""
+    now_s, examined_s, periods_s = 0, [], {"POST /feed": (0, 7200), "POST /pay": (7000, 8000)}
+
+    def assess(*_: object, **__: object) -> list[Traffic]:
+        ages_s = {
+            route: now_s - since_s for route, (since_s, until_s) in periods_s.items() if since_s < now_s < until_s
+        }
+        problems = tuple(Problem(Harm.FAILS, route, "", age_s, age_s >= 60) for route, age_s in ages_s.items())
+        return [Traffic("shop", now_s, 1, 1, 1, 1, problems=problems)]
+
+    def examine(_: Judge, harmed: list[Traffic]) -> dict[str, list[Lead]]:
+        examined_s.append(now_s)
+        return {"shop": [Lead(80, "log", Stage.HOST, (), harmed[0].problems[0].route)]}
+
+    monkeypatch.setattr(requests, "time", SimpleNamespace(time=lambda: 1e9 + now_s))
+    monkeypatch.setattr(requests, "assess_logs", assess)
+    monkeypatch.setattr(requests, "wait", lambda futures, _: futures[0].result())
+    monkeypatch.setattr(Judge, "_ask", lambda *_: ({}, {}))
+    monkeypatch.setattr(Judge, "_examine", examine)
+    judge, told = Judge(settings_of("a", "")), {}
+    for now_s in range(20, 7400, 20):
+        text = "".join(judge.judge())
+        told[now_s] = (
+            re.findall(r'_alerting.*incident="(\d)', text),
+            re.findall(r'incident="(\d).*cause="(.*?)"', text),
+        )
+    assert told[6000] == (["1"], [("1", "POST /feed")])
+    assert told[7100] == (["1", "2"], [("2", "POST /pay")])
+    assert told[7300] == (["2"], [("2", "POST /pay")])
+    assert len([at_s for at_s in examined_s if 3400 < at_s <= 7000]) == 4

@@ -216,14 +216,14 @@ class Problem:
     example_url: str = ""
 
     def describe(self) -> str:
-        """Return a phrase such as "POST /pay fails: 100 % of 51 requests got 500"."""
+        """Return a phrase such as "POST /pay fails: 100 % of about 50 requests got 500"."""
         return f"{self.route or 'the site'} {self.harm}: {self.evidence}"
 
     def as_trouble(self) -> Trouble:
         """Return the problem in the terms by which a diagnosis weighs causes."""
-        outcomes = {Harm.LOOPS: Outcome.REDIRECTED, Harm.SLOW: Outcome.SLOW}
-        outcomes |= dict.fromkeys((Harm.REFUSES, Harm.VANISHED), Outcome.REFUSED)
-        outcome = Outcome.ABANDONED if self.statuses[:1] == ("499",) else outcomes.get(self.harm, Outcome.FAILED)
+        outcomes = classify_request(int(self.statuses[0]), ABANDONED_AFTER_S) if self.statuses else ()
+        outcome = {Harm.LOOPS: Outcome.REDIRECTED, Harm.SLOW: Outcome.SLOW}.get(self.harm)
+        outcome = outcome or next(iter(outcomes), Outcome.FAILED)
         return Trouble(
             outcome, self.onset_age_s, self.count, self.share, 0.0, self.statuses, (self.route,), self.servers
         )
@@ -338,6 +338,11 @@ class Traffic:
 def format_share(share: float) -> str:
     """Format a share between 0 and 1 as a percentage."""
     return f"{share * 100:.1f} %" if 0 < share < 0.01 else f"{share * 100:.0f} %"
+
+
+def format_roughly(number: float) -> str:
+    """Format an estimate with one significant digit. In a metric's label, each new text is a new series."""
+    return f"{number:.0f}" if number < 10 else f"about {float(f'{number:.1g}'):.0f}"
 
 
 def _format_rate(rate: float) -> str:

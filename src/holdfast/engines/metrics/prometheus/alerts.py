@@ -60,7 +60,8 @@ _JUDGED_LATELY = "and on (host) (time() - holdfast_judged_time_seconds < 120)"
 
 def _verdict_template(metric: str, matcher: str, text: str, otherwise: str) -> str:
     """Return an alert template that prints ``text`` for the best-ranked series of a verdict, which is `.` in it."""
-    query = f"printf `holdfast_application_{metric}{{application=%q,{matcher}}} {_JUDGED_LATELY}` $labels.application"
+    selector = f'holdfast_application_{metric}{{application=%q,incident=~"%s|",{matcher}}}'
+    query = f"printf `{selector} {_JUDGED_LATELY}` $labels.application $labels.incident"
     series = f'query ({query}) | sortByLabel "rank"'
     return f"{{{{ with {series} }}}}{{{{ with first . }}}}{text}{{{{ end }}}}{{{{ else }}}}{otherwise}{{{{ end }}}}"
 
@@ -73,7 +74,7 @@ def _request_alert(name: str, urgent: bool = True) -> Alert:
     cause = f"{title}: {{{{ .Labels.cause }}}}{{{{ with .Labels.evidence }}}} ({{{{ . }}}}){{{{ end }}}}"
     return Alert(
         name,
-        f'max by (application) (holdfast_application_alerting{{alert="{name}"}} {_JUDGED_LATELY})',
+        f'max by (application, incident) (holdfast_application_alerting{{alert="{name}"}} {_JUDGED_LATELY})',
         f"{{{{ $labels.application }}}}{state}: {what}",
         _verdict_template("cause", 'rank="0",remedy!=""', "{{ .Labels.remedy }}", "run holdfast diagnose"),
         for_s=0,

@@ -3,15 +3,16 @@
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+from urllib.parse import urlsplit
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import CHECK_AGENT, LASTING_S, CheckResults, Harm, Problem
+from holdfast.core.contract.hooks.traffic import CHECK_AGENT, CLIENT_CLOSED, LASTING_S, CheckResults, Harm, Problem
 from holdfast.host import commands, peers
 
 TIMEOUT_S, CONNECT_TIMEOUT_S = 10, 2
 MAX_REDIRECTS, MAX_BODY = 10, "4M"
 # curl's exit codes. An answer that is merely too large has been served.
-_TOO_MANY_REDIRECTS, _TOO_LARGE = 47, 63
+_TIMED_OUT, _TOO_MANY_REDIRECTS, _TOO_LARGE = 28, 47, 63
 _REPORT = r"%{stderr}%{time_connect}\n%{http_code}\n%header{x-holdfast-mode}\n%{errormsg}"
 
 
@@ -30,52 +31,62 @@ class Checker:
 
     def __init__(self, checks: Sequence[UrlCheck], entrances: Sequence[str]) -> None:
         self._checks, self._entrances = checks, entrances
-        self._failing_since_s: dict[UrlCheck, float] = {}
+        # The time of the first failure, and the number of failures since.
+        self._failing: dict[UrlCheck, tuple[float, int]] = {}
 
     def run(self) -> CheckResults:
         """Return the checks that fail now, and did so the last time too."""
         now_s, by_key = time.time(), {str(index): check for index, check in enumerate(self._checks)}
-        reasons, _ = peers.query_peers(by_key, lambda key: find_failure(by_key[key], self._entrances))
-        failures = {by_key[key]: reason for key, reason in reasons.items() if reason}
-        problems = []
-        for check, reason in failures.items():
-            if check in self._failing_since_s:
-                # The query may hold a key, and the problem is sent to chat services.
-                url, age_s = check.url.partition("?")[0], now_s - self._failing_since_s[check]
-                problem = Problem(Harm.CHECK, url, reason, age_s, is_lasting=age_s >= LASTING_S, example_url=url)
-                problems.append((check.application, problem))
-        self._failing_since_s = {check: self._failing_since_s.get(check, now_s) for check in failures}
+        results, _ = peers.query_peers(by_key, lambda key: find_failure(by_key[key], self._entrances))
+        failures = {by_key[key]: result for key, result in results.items() if result[0]}
+        earlier, self._failing, problems = self._failing, {}, []
+        for check, (reason, status) in failures.items():
+            since_s, count = earlier.get(check, (now_s, 0))
+            self._failing[check] = since_s, count + 1
+            # The query may hold a key, and the problem is sent to chat services.
+            url, age_s = check.url.partition("?")[0], now_s - since_s
+            statuses = (str(status),) if status else ()
+            problem = Problem(Harm.CHECK, url, reason, age_s, age_s >= LASTING_S, count + 1, 0, statuses, (), url)
+            problems += [(check.application, problem)] if count else []
         return CheckResults(now_s, {name: tuple(group) for name, group in group_by_key(problems).items()})
 
 
-def find_failure(check: UrlCheck, entrances: Sequence[str]) -> str:
-    """Return what is wrong with the answer of the first entrance that accepts a connection; "" if nothing is."""
+def find_failure(check: UrlCheck, entrances: Sequence[str]) -> tuple[str, int]:
+    """Return what is wrong with the answer of the first entrance that accepts a connection; "" if nothing is.
+
+    The second value is the status that the edge has logged, if that shows the failure; otherwise 0.
+    """
     for address in entrances:
         result = commands.run(_curl_argv(check, address), TIMEOUT_S + 5).as_text()
         if result.stderr.count("\n") < 3:
-            return f"curl has failed with exit code {result.exit_code}"
+            return f"curl has failed with exit code {result.exit_code}", 0
         connect_s, status, mode, error = result.stderr.split("\n", 3)
         if not float(connect_s):
             continue
         if mode:
             # The owner has closed the site, for example for maintenance.
-            return ""
+            return "", 0
         if result.exit_code == _TOO_MANY_REDIRECTS:
-            return "it redirects in a loop"
+            return "it redirects in a loop", 302
         if result.exit_code not in (0, _TOO_LARGE):
-            return error
+            # curl's message has the milliseconds, and each new text is a new series.
+            is_late = result.exit_code == _TIMED_OUT
+            return (f"it does not answer within {TIMEOUT_S} s", CLIENT_CLOSED) if is_late else (error, 0)
         if not status.startswith(str(check.status or 2)):
-            return f"it answers {status}" + (f" instead of {check.status}" if check.status else "")
-        return "" if check.contains in result.stdout else f"its answer lacks the text {check.contains!r}"
-    return f"nothing accepts connections at {', '.join(entrances)}"
+            expected = f" instead of {check.status}" if check.status else ""
+            return f"it answers {status}{expected}", int(status) if int(status) >= 400 else 0
+        return "" if check.contains in result.stdout else f"its answer lacks the text {check.contains!r}", 0
+    return f"nothing accepts connections at {', '.join(entrances)}", 0
 
 
 def _curl_argv(check: UrlCheck, address: str) -> tuple[str, ...]:
     expects_redirect = check.status is not None and check.status // 100 == 3
     return (
         *("curl", "--disable", "--silent", "--noproxy", "*", "--user-agent", CHECK_AGENT, "--write-out", _REPORT),
-        # Every connection goes to the edge, also after a redirect. The expiry of its certificate is judged elsewhere.
-        *("--connect-to", f"::{address}:", "--insecure", "--proto", "=http,https"),
+        # Every connection goes to the edge's ports, wherever an application redirects to.
+        *("--connect-to", f":80:{address}:80", "--connect-to", f"::{address}:{urlsplit(check.url).port or 443}"),
+        # The expiry of the certificate is judged elsewhere.
+        *("--insecure", "--proto", "=http,https"),
         *("--connect-timeout", str(CONNECT_TIMEOUT_S), "--max-time", str(TIMEOUT_S), "--max-filesize", MAX_BODY),
         # A site may redirect until its cookie comes back.
         *(() if expects_redirect else ("--location", "--max-redirs", str(MAX_REDIRECTS), "--cookie", "")),

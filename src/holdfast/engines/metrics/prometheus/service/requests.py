@@ -11,26 +11,34 @@ import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from holdfast.common.text import counted
 from holdfast.core.contract.hooks.diagnosis import Lead
-from holdfast.core.contract.hooks.traffic import CHECK_RESULTS, Traffic
+from holdfast.core.contract.hooks.traffic import CHECK_RESULTS, Problem, Traffic
 from holdfast.core.status.causes import find_causes
 from holdfast.core.status.examination import list_urls
 from holdfast.core.status.traffic_analysis import assess_logs, list_requests
 from holdfast.engines.metrics.prometheus.service.checks import Checker, UrlCheck
 from holdfast.engines.metrics.prometheus.service.members import format_sample
-from holdfast.engines.metrics.prometheus.service.verdict import format_figures, format_verdict
+from holdfast.engines.metrics.prometheus.service.verdict import (
+    INCIDENT_GAP_S,
+    Finding,
+    Incidents,
+    format_figures,
+    format_verdict,
+    number_incidents,
+)
 from holdfast.host import commands, files, peers, records
 from holdfast.host.probe_runner import load_function
 from holdfast.host.waiting import FOREVER, polls
 
 Data = dict[str, Any]
 
-INTERVAL_S, EXAMINATION_INTERVAL_S, FIRST_CAUSE_WAIT_S = 20.0, 60.0, 10.0
+INTERVAL_S, FIRST_CAUSE_WAIT_S = 20.0, 10.0
+MIN_EXAMINATION_PAUSE_S, MAX_EXAMINATION_PAUSE_S = 60.0, 900.0
 CONNECT_TIMEOUT_S, LOG_TIMEOUT_S, EXAMINATION_TIMEOUT_S = 3.0, 10.0, 45.0
 MAX_ANSWER_BYTES = 32 * 2**20
 
@@ -97,8 +105,8 @@ class Judge:
         self._checker = Checker(settings.checks, settings.entrances)
         self._examiner = ThreadPoolExecutor(1)
         self._examination: Future[dict[str, list[Lead]]] | None = None
-        self._causes: dict[str, list[Lead]] = {}
-        self._examined_s, self._examined_names = 0.0, set[str]()
+        self._incidents: dict[str, Incidents] = {}
+        self._findings: dict[str, Finding] = {}
 
     def judge(self) -> Iterator[str]:
         """Yield the metrics of one round."""
@@ -109,34 +117,60 @@ class Judge:
         logs = list(logs_by_host.values())
         is_complete = len(logs) == len(settings.edges)
         judgements = assess_logs(logs, is_complete, checks, may_have_moved=settings.has_other_site)
-        self._update_causes([traffic for traffic in judgements if traffic.problems])
+        self._incidents = {
+            traffic.application: number_incidents(traffic.problems, self._incidents.get(traffic.application, {}))
+            for traffic in judgements
+        }
+        self._update_findings([self._select_newest_incident(traffic) for traffic in judgements if traffic.problems])
         for traffic in judgements:
-            yield from format_verdict(traffic, self._causes.get(traffic.application, ()), self._examined_s)
-            yield from format_figures(traffic, list_requests(logs, traffic.application))
+            name = traffic.application
+            yield from format_verdict(traffic, self._incidents[name], self._findings.get(name, Finding()))
+            yield from format_figures(traffic, list_requests(logs, name))
         examined = f"requests at {', '.join(logs_by_host) or 'no host'}; {counted(len(settings.checks), 'named URL')}"
         yield format_sample("judged_time_seconds", {"examined": examined}, round(time.time()))
 
-    def _update_causes(self, harmed: Sequence[Traffic]) -> None:
+    def _find_incident(self, traffic: Traffic, problem: Problem) -> int:
+        return self._incidents[traffic.application][problem.harm, problem.route]
+
+    def _select_newest_incident(self, traffic: Traffic) -> Traffic:
+        """Leave out the earlier incidents, of which the owner has been told."""
+        newest = self._find_incident(traffic, min(traffic.problems, key=lambda problem: problem.onset_age_s))
+        problems = tuple(problem for problem in traffic.problems if self._find_incident(traffic, problem) == newest)
+        max_age_s = problems[0].onset_age_s + INCIDENT_GAP_S
+        troubles = tuple(trouble for trouble in traffic.troubles if trouble.onset_age_s < max_age_s)
+        return replace(traffic, problems=problems, troubles=troubles)
+
+    def _update_findings(self, harmed: Sequence[Traffic]) -> None:
         """Start an examination if one is due, and take the result of one that has ended."""
-        names = {traffic.application for traffic in harmed}
-        self._examined_names &= names
-        is_due = names > self._examined_names or time.time() - self._examined_s >= EXAMINATION_INTERVAL_S
-        if harmed and is_due and not self._examination:
-            self._examined_s, self._examined_names = time.time(), names
-            self._examination = self._examiner.submit(self._examine, harmed)
+        earlier, self._findings, due, now_s = self._findings, {}, [], time.time()
+        for traffic in harmed:
+            name, incident = traffic.application, self._find_incident(traffic, traffic.problems[0])
+            finding = earlier.get(name, Finding())
+            self._findings[name] = finding = finding if finding.incident == incident else Finding(incident)
+            # An examination takes seconds of every host's time, and a page may stay broken for days.
+            pause_s = min(max(_onset_age_s(traffic) / 2, MIN_EXAMINATION_PAUSE_S), MAX_EXAMINATION_PAUSE_S)
+            due += [traffic] if now_s - finding.examined_s >= pause_s else []
+        if due and not self._examination:
+            # The logs are searched around one onset, so an application whose trouble is older waits a round.
+            due = [traffic for traffic in due if _onset_age_s(traffic) <= min(map(_onset_age_s, due)) + INTERVAL_S]
+            is_new = any(not self._findings[traffic.application].examined_s for traffic in due)
+            for name in (traffic.application for traffic in due):
+                self._findings[name] = replace(self._findings[name], examined_s=now_s)
+            self._examination = self._examiner.submit(self._examine, due)
             # The first message should have the cause, but must not wait long for it.
-            wait([self._examination], FIRST_CAUSE_WAIT_S if names - self._causes.keys() else 0)
+            wait([self._examination], FIRST_CAUSE_WAIT_S if is_new else 0)
         if self._examination and self._examination.done():
             # A diagnosis that fails must not cost the alert.
             if error := self._examination.exception():
                 print(f"no cause could be found: {error!r}")
-            self._causes, self._examination = {} if error else self._examination.result(), None
-        self._causes = {name: leads for name, leads in self._causes.items() if name in names}
+            causes, self._examination = {} if error else self._examination.result(), None
+            for name, finding in self._findings.items():
+                # An incident that has begun meanwhile was not examined.
+                if name in causes and finding.examined_s:
+                    self._findings[name] = replace(finding, causes=causes[name])
 
     def _examine(self, harmed: Sequence[Traffic]) -> dict[str, list[Lead]]:
-        # The newest incident is the one that nobody has been told about yet.
-        onset_age_s = min(traffic.problems[0].onset_age_s for traffic in harmed)
-        question = Question(onset_age_s, harmed[0].at_s, list_urls(harmed))
+        question = Question(max(map(_onset_age_s, harmed)), harmed[0].at_s, list_urls(harmed))
         answers, failures = self._ask(self._settings.hosts, question, 2 * EXAMINATION_TIMEOUT_S)
         examined = {host: answer for host, answer in answers.items() if answer}
         # If only this service is stopped or blocked, the advice for a lost host would do harm.
@@ -159,6 +193,10 @@ class Judge:
                 return next(peers.receive(Data, connection, timeout_s, MAX_ANSWER_BYTES))
 
         return peers.query_peers(hosts, ask_host)
+
+
+def _onset_age_s(traffic: Traffic) -> float:
+    return traffic.problems[0].onset_age_s
 
 
 def main(settings_path: str) -> None:
