@@ -56,15 +56,15 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[LabCluster,
         own_cluster(tmp_path_factory, "uneven", SPEC, write_source=write_sources) as cluster,
         web_server(gateway(cluster.lab.plan)) as messages,
     ):
-        cluster.holdfast("apply", "-y", timeout_s=900)
+        (cluster.folder / "hook").write_text(f"{messages.url}/hook\n")
+        cluster.edit("metrics: {", "metrics: {alerts: [{webhook: hook}], ")
+        cluster.holdfast("apply", "-y", timeout_s=1800)
         cluster.ready()
         for app in PATHS:
             seconds_until(lambda app=app: visit(VIP, app, "/") == 200)
-        # The receiver comes last, because the checks fail while a new cluster is being set up.
-        (cluster.folder / "hook").write_text(f"{messages.url}/hook\n")
-        cluster.edit("metrics: {", "metrics: {alerts: [{webhook: hook}], ")
+        # The checks fail while a new cluster is being set up.
         wait_until("the first alerts to end", lambda: not firing(cluster), 200, 5)
-        cluster.holdfast("apply", "-y", timeout_s=400)
+        messages.came.clear()
         yield cluster, messages
 
 
@@ -103,7 +103,8 @@ def test_an_outage_is_told_with_and_without_visitors(site: tuple[LabCluster, Mes
         return {("RequestsFail", "wiki"), ("CheckFails", "tables")} <= found
 
     with visitors(VIP, Case("wiki", "outage", ()), 3, WORKING_PATHS):
-        time.sleep(90)
+        # The hour is the past that the outage is compared with.
+        time.sleep(10)
         for host in cluster.hosts:
             cluster.inside(host, "systemctl", "stop", "app-wiki", "app-tables")
         stopped_s = time.monotonic()

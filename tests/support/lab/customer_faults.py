@@ -20,10 +20,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.config.options.folders import mount_point
 from holdfast.engines.edge.nginx.build import CERTIFICATE, KEY, UNIT
-from holdfast.engines.fault_injections import expire_certificate, reload_unit
+from holdfast.engines.fault_injections import drop_packets, expire_certificate, reload_unit
+from holdfast.host.ledger import LEDGER
 from holdfast.host.waiting import wait_until
 
-SHOP, ALBUM = "shop.test", "album.test"
+SHOP, ALBUM, BLOG = "shop.test", "album.test", "blog.test"
 SPEC = f"""\
 name: faulty
 hosts: {{a: 10.149.78.11, b: 10.149.78.12, c: 10.149.78.13}}
@@ -36,19 +37,22 @@ layers:
     packages: [python3-psycopg, python3-redis]
     database: database
     domains: [{SHOP}]
-  album: {{kind: app, source: faulty/album, php: ., files: [uploads], database: mariadb, domains: [{ALBUM}]}}
+  album: {{kind: app, source: faulty/album, php: ., database: none, cache: none, domains: [{ALBUM}], files: [uploads]}}
+  blog: {{kind: app, source: faulty/album, php: ., database: mariadb, cache: none, domains: [{BLOG}]}}
   uploads: {{kind: files}}
   database: {{}}
   mariadb: {{kind: database, engine: galera}}
   cache: {{}}
+  backup: false
   metrics: {{hosts: [a, b]}}
 """
 # The domain, path and body of each kind of request. Each is sent at this interval, however slow the answers are.
 REQUESTS = (
     *((SHOP, path, None) for path in ("/", "/orders", "/search")),
     *((SHOP, path, "") for path in ("/reserve", "/receipt")),
-    *((ALBUM, path, None) for path in ("/", "/gallery", "/uploads/photos/1.jpg")),
+    *((ALBUM, path, None) for path in ("/", "/uploads/photos/1.jpg")),
     *((ALBUM, path, "") for path in ("/avatar", "/pay")),
+    *((BLOG, path, None) for path in ("/", "/gallery")),
 )
 INTERVAL_S, PATIENCE_S = 1.5, 15
 TABLES = """
@@ -66,6 +70,7 @@ DO $$ BEGIN LOOP
     COMMIT;
 END LOOP; END $$
 """
+STORE = 'cat > "$0.new" && chmod 644 "$0.new" && mv "$0.new" "$0"'
 PSQL = ("runuser", "-u", "postgres", "--", "psql", "-Xq", "app")
 
 
@@ -77,6 +82,8 @@ class Site:
         self.tls = ssl.create_default_context(cafile=cluster.authority)
         self.is_printer_answering, self.settings, self.expired_service = Event(), {}, {}
         self.is_printer_answering.set()
+        # The status that each customer has got.
+        self.statuses = []
 
     def request(self, domain, path, body=None, timeout_s=PATIENCE_S):
         """Return the last status that a browser gets; 0 for none."""
@@ -94,17 +101,21 @@ class Site:
         return response.status
 
     def put(self, name, text):
-        # An album whose pages fail is still in use, because its health check runs none of its code.
         wait_until(f"{name} to be stored", lambda: self.request(ALBUM, f"/put?name={name}", text) == 200, 60, 1)
+
+    def configure(self, application, **changes):
+        for host in self.cluster.hosts:
+            path = f"/var/lib/app-{application}/settings.json"
+            self.cluster.inside(host, "sh", "-c", STORE, path, stdin=json.dumps(self.settings | changes))
 
     def sql(self, text):
         assert self.request(SHOP, "/sql", text, timeout_s=120) == 200
 
     def install(self, printer_url):
-        wait_until("the album's table", lambda: self.request(ALBUM, "/install") == 200, 60, 1)
+        wait_until("the blog's table", lambda: self.request(BLOG, "/install") == 200, 60, 1)
         for name in ("photos/1.jpg", "avatars/first"):
             self.put(name, "picture")
-        self.put("settings.txt", json.dumps(self.settings))
+        self.configure("album")
         self.sql(TABLES)
         assert self.request(SHOP, "/printer", printer_url) == 200
 
@@ -115,12 +126,16 @@ class Site:
     def customers(self):
         stop = Event()
 
+        def visit(*request):
+            self.statuses.append(self.request(*request))
+
         def send_all():
             while not stop.is_set():
                 for request in REQUESTS:
-                    Thread(target=self.request, args=request, daemon=True).start()
+                    Thread(target=visit, args=request, daemon=True).start()
                     time.sleep(INTERVAL_S / len(REQUESTS))
 
+        wait_until("every page to work", self.is_serving, 120, 2)
         Thread(target=send_all, daemon=True).start()
         try:
             yield
@@ -172,10 +187,10 @@ def _write_certificate(address, file, days_left):
     return pem.decode()
 
 
-def _with_settings(site, **changes):
-    site.put("settings.txt", json.dumps(site.settings | changes))
+def _with_settings(site, application, **changes):
+    site.configure(application, **changes)
     yield
-    site.put("settings.txt", json.dumps(site.settings))
+    site.configure(application)
 
 
 def _running(site, host, *argv):
@@ -191,7 +206,7 @@ def dropped_index(site):
 
 
 def expired_certificate_outside(site):
-    yield from _with_settings(site, **site.expired_service)
+    yield from _with_settings(site, "album", **site.expired_service)
 
 
 def compressing_job(site):
@@ -200,22 +215,22 @@ def compressing_job(site):
 
 
 def folder_of_root(site):
-    find = ("find", mount_point("uploads"), "-type", "d", "-name", "avatars", "-exec")
-    site.cluster.inside("a", *find, "chown", "root:root", "{}", "+", "-exec", "chmod", "755", "{}", "+")
+    folder = f"{mount_point('uploads')}/album/avatars"
+    site.cluster.inside("a", "sh", "-c", 'chown root:root "$0" && chmod 755 "$0"', folder)
     yield
-    site.cluster.inside("a", *find, "sh", "-c", 'chown --reference="$0/.." "$0"', "{}", ";")
+    site.cluster.inside("a", "chown", "app-album:app-album", folder)
 
 
 def wrong_password(site):
-    yield from _with_settings(site, password="wrong")
+    yield from _with_settings(site, "blog", password="wrong")
 
 
 def missing_column(site):
-    yield from _with_settings(site, column="caption")
+    yield from _with_settings(site, "blog", column="caption")
 
 
 def redirect_loop(site):
-    yield from _with_settings(site, url=f"http://{ALBUM}")
+    yield from _with_settings(site, "blog", url=f"http://{BLOG}")
 
 
 def closed_uploads(site):
@@ -242,7 +257,8 @@ def descriptor_leak(site):
         site.cluster.inside(host.name, "curl", "-sm", "5", f"http://{host.address}:8000/leak", check=False)
     yield
     for host in site.cluster.hosts:
-        site.cluster.inside(host, "systemctl", "restart", "app.service", timeout_s=180)
+        # A restart would wait for the requests that hang.
+        site.cluster.inside(host, "systemctl", "kill", "--signal=KILL", "app.service")
 
 
 def no_inodes(site):
@@ -253,23 +269,31 @@ def no_inodes(site):
     site.cluster.inside("c", "umount", "--lazy", "/var/lib/app/sessions")
 
 
+def _run_all(site, host, commands):
+    for argv in commands:
+        site.cluster.inside(host, *argv)
+
+
 def black_hole(site):
-    rule = "{ 10.149.78.11, 10.149.78.12 } meta length > 1300 drop"
-    chains = (("input", "saddr"), ("output", "daddr"))
-    text = " ".join(
-        f"chain {hook} {{ type filter hook {hook} priority -5; ip {end} {rule}; }};" for hook, end in chains
-    )
-    site.cluster.inside("c", "nft", f"table inet narrow {{ {text} }}")
+    rule = "{ 10.149.78.11, 10.149.78.12 } meta length > 1300 counter drop"
+    injection = drop_packets("c", "narrow", (f"ip saddr {rule}",), (f"ip daddr {rule}",))
+    _run_all(site, "c", injection.inject)
     yield
-    site.cluster.inside("c", "nft", "delete table inet narrow")
+    _run_all(site, "c", injection.heal)
+
+
+def _change_certificate(site, host, commands):
+    """A certificate expires without an edit. So the ledger follows, or the edit would be named as the cause."""
+    before = site.cluster.inside(host, "sha256sum", CERTIFICATE).split()[0]
+    _run_all(site, host, commands)
+    after = site.cluster.inside(host, "sha256sum", CERTIFICATE).split()[0]
+    site.cluster.inside(host, "sed", "-i", f"s/{before}/{after}/", str(LEDGER))
 
 
 def expired_certificate(site):
     injections = [expire_certificate(host, CERTIFICATE, KEY, (reload_unit(UNIT),), "") for host in site.cluster.hosts]
     for injection in injections:
-        for argv in injection.inject:
-            site.cluster.inside(injection.host, *argv)
+        _change_certificate(site, injection.host, injection.inject)
     yield
     for injection in injections:
-        for argv in injection.heal:
-            site.cluster.inside(injection.host, *argv)
+        _change_certificate(site, injection.host, injection.heal)

@@ -1,5 +1,5 @@
 <?php
-// An album whose settings are a file among its uploads, as they are in many PHP sites.
+// A site whose settings are a file in its own folder. It runs as an album with uploads, and a blog with MariaDB.
 
 $path = parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH);
 if ($path === '/put') {
@@ -8,16 +8,19 @@ if ($path === '/put') {
     file_put_contents("$file.new", fopen('php://input', 'r'));
     exit(rename("$file.new", $file) ? '' : 'not stored');
 }
-$settings = json_decode(@file_get_contents(__DIR__ . '/uploads/settings.txt') ?: '{}', true);
+$name = strtok($_SERVER['HTTP_HOST'], '.');
+$settings = json_decode(@file_get_contents("/var/lib/app-$name/settings.json") ?: '{}', true);
 if (isset($settings['url'])) {
     header("Location: {$settings['url']}$path", response_code: 301);
     exit;
 }
-$link = mysqli_init();
-$link->real_connect(
-    getenv('DB_HOST'), getenv('DB_USER'), $settings['password'] ?? getenv('DB_PASSWORD'), getenv('DB_NAME'),
-    (int) getenv('DB_PORT'), flags: MYSQLI_CLIENT_SSL,
-);
+if (getenv('DB_HOST')) {
+    $link = mysqli_init();
+    $link->real_connect(
+        getenv('DB_HOST'), getenv('DB_USER'), $settings['password'] ?? getenv('DB_PASSWORD'), getenv('DB_NAME'),
+        (int) getenv('DB_PORT'), flags: MYSQLI_CLIENT_SSL,
+    );
+}
 switch ($path) {
     case '/install':
         $link->query('CREATE TABLE IF NOT EXISTS photos (id INT PRIMARY KEY)');

@@ -15,6 +15,8 @@ import redis
 
 cache = redis.from_url(os.environ["CACHE_URL"])
 SESSIONS = Path("/var/lib/app/sessions")
+# Without the index each takes about 50 ms, and the page must take well over half a second.
+ORDERS = [f"SELECT sum(id) FROM orders WHERE customer = {number}" for number in range(15)]
 
 
 def query(*statements):
@@ -37,7 +39,7 @@ def search():
 
 
 PAGES = {
-    "/orders": lambda _: query(*(f"SELECT sum(id) FROM orders WHERE customer = {number}" for number in range(10))),
+    "/orders": lambda _: query("SET max_parallel_workers_per_gather = 0", *ORDERS),
     "/reserve": lambda _: query(*(f"UPDATE stock SET held = held + 1 WHERE id = {number}" for number in (1, 2))),
     "/search": lambda _: search(),
     "/receipt": lambda _: cache.rpush("receipts", "order"),
