@@ -119,39 +119,26 @@ def _find_waits_for_peers(answer: Answer, subject: str, host: str, services: Map
 def read_progress(answer: Answer, application: str, host: str, services: Mapping[str, str]) -> Reading:
     """Interpret `service/workers.py` as a probe: warn if jobs pile up while the workers do nothing."""
     waits = [suspect.summary for suspect in _find_worker_waits(answer, host, services)]
-    # A worker that polls may sleep for minutes by design, so it counts only if it waits for somebody.
-    stalls = [
-        f"the workers of {application} make no progress: {'; '.join((text, *waits[:1]))}"
-        for queue, text in _find_standstills(answer)
-        if queue["growth"] >= STALLED_GROWTH and (queue["is_watched"] or waits)
-    ]
     facts = {"queued jobs": str(_count_jobs(answer))} if answer["queues"] else {}
-    return Reading(State.OK, facts=facts, warnings={Code.WORKERS_STALLED: stalls[0]} if stalls else {})
+    is_idle = answer["processes"] and sum(process["cpu"] for process in answer["processes"]) < IDLE_CPU_SHARE
+    for queue in filter(is_standing_still, answer["queues"]):
+        # A worker that polls may sleep for minutes by design, so it counts only if it waits for somebody.
+        if is_idle and queue["growth"] >= STALLED_GROWTH and (queue["is_watched"] or waits):
+            name, length = Counter(queue["lengths"]).most_common(1)[0]
+            reasons = (f"{length} jobs wait in {mask_values(name)[:40]}, and none is being taken", *waits[:1])
+            warning = f"the workers of {application} make no progress: {'; '.join(reasons)}"
+            return Reading(State.OK, facts=facts, warnings={Code.WORKERS_STALLED: warning})
+    return Reading(State.OK, facts=facts)
 
 
-def read_workers(answer: Answer, application: str, host: str, services: Mapping[str, str]) -> Observation:
+def read_workers(answer: Answer, host: str, services: Mapping[str, str]) -> Observation:
     """Interpret `service/workers.py` as an inspection. The suspects are weak, because workers delay no request."""
-    command = f"holdfast logs --app {application} --host {host}; holdfast app restart frees workers that hang"
-    standstills = (
-        Suspect(Strength.WEAK, f"the workers of {application} are idle: {text}", (), command, queue["still_s"])
-        for queue, text in _find_standstills(answer)
-    )
     figures = (f"{_count_jobs(answer)} queued jobs",) if _count_jobs(answer) else ()
-    return Observation(figures, (*_find_worker_waits(answer, host, services), *standstills))
+    return Observation(figures, tuple(_find_worker_waits(answer, host, services)))
 
 
 def _count_jobs(answer: Answer) -> int:
     return sum(sum(queue["lengths"].values()) for queue in answer["queues"])
-
-
-def _find_standstills(answer: Answer) -> Iterator[tuple[Answer, str]]:
-    """Yield each store in which jobs wait although this host's workers use no processor, with a description."""
-    if not answer["processes"] or sum(process["cpu"] for process in answer["processes"]) >= IDLE_CPU_SHARE:
-        return
-    for queue in answer["queues"]:
-        if is_standing_still(queue):
-            name, length = Counter(queue["lengths"]).most_common(1)[0]
-            yield queue, f"{length} jobs wait in {mask_values(name)[:40]}, and none is being taken"
 
 
 def is_standing_still(queue: Answer) -> bool:

@@ -172,7 +172,10 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
     ]
     if options.workers or options.schedule:
         calls.append(
-            (_collect_workers(context, is_thorough=True), call_of(read_workers, **subject, services=services))
+            (
+                _collect_workers(context, is_thorough=True),
+                call_of(read_workers, host=context.host.name, services=services),
+            )
         )
     return tuple(Inspection(Stage.APPLICATION, collect, read) for collect, read in calls)
 
