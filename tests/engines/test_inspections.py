@@ -69,6 +69,11 @@ def test_a_service_without_a_free_descriptor_is_decisive() -> None:
         assert read_host_load(BUSY_HOST | {"open_files": [process]}, "a").suspects[0].strength is strength
 
 
+def test_the_advice_for_a_narrow_link_names_the_peer_that_others_cannot_reach() -> None:
+    (suspect,) = read_host_load(BUSY_HOST | {"packet_bytes": {"b": [1500, 1500], "c": [1300, 1500]}}, "a").suspects
+    assert "the MTU of c to 1300" in suspect.next_command
+
+
 def test_the_top_user_of_a_busy_processor_is_shown_even_if_it_is_no_suspect() -> None:
     assert "most used by gzip (cron.service)" in read_host_load(BUSY_HOST, "a").figures[0]
 

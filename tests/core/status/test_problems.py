@@ -176,6 +176,11 @@ def test_pictures_behind_a_redirecting_script_are_no_loop(tmp_path: Path) -> Non
     assert alerts(judge(tmp_path, [*pages, *thumbnails], [200])) == []
 
 
+def test_a_bot_whose_forms_are_redirected_is_no_loop(tmp_path: Path) -> None:
+    guesses = [Hit(step / 3, "10.6.6.6", "POST", "/login", 302) for step in range(360)]
+    assert alerts(judge(tmp_path, guesses, [120])) == []
+
+
 def test_an_attack_on_one_page_of_a_site_without_visitors_wakes_nobody(tmp_path: Path) -> None:
     attack = [Hit(step, "10.6.6.6", "GET", "/search", 500 if step else 200) for step in range(120)]
     assert alerts(judge(tmp_path, attack, [120])) == []

@@ -113,6 +113,9 @@ def _mark_loops(requests: Requests) -> Iterator[Request]:
         if Outcome.REDIRECTED not in _outcomes(request):
             runs.pop(request.client, None)
             continue
+        # A browser follows a redirect with GET. Forms that are redirected again and again come from a bot.
+        if request.method != "GET":
+            continue
         repeats = runs.setdefault(request.client, {}).setdefault(request.path, [])
         # Each hop waits for the one before. Pictures behind one redirecting script are fetched at the same time.
         if repeats and request.at_s < _end_s(repeats[-1]):

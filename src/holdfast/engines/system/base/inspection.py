@@ -160,10 +160,11 @@ def _find_black_holes(answer: Answer, host: str) -> Iterator[Suspect]:
             f"large packets between {host} and {', '.join(limits)} vanish, while those of {min(limits.values())} "
             "bytes arrive: the network's MTU is too small"
         )
-        advice = f"lower the MTU of {host} to {min(limits.values())}, or ask the provider: ip link shows the MTU"
         # If all peers are affected, the fault is at this host. Otherwise it is on a link, or at the peer.
-        strength = Strength.DECISIVE if len(limits) == len(answer["packet_bytes"]) else Strength.SLOWING
-        yield Suspect(strength, summary, next_command=advice)
+        is_here = len(limits) == len(answer["packet_bytes"])
+        hosts = host if is_here else ", ".join(limits)
+        advice = f"lower the MTU of {hosts} to {min(limits.values())}, or ask the provider: ip link shows the MTU"
+        yield Suspect(Strength.DECISIVE if is_here else Strength.SLOWING, summary, next_command=advice)
 
 
 def _name_process(process: Answer) -> str:
