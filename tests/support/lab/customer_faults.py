@@ -37,7 +37,8 @@ layers:
     packages: [python3-psycopg, python3-redis]
     database: database
     domains: [{SHOP}]
-  album: {{kind: app, source: faulty/album, php: ., database: none, cache: none, domains: [{ALBUM}], files: [uploads]}}
+  album: {{kind: app, source: faulty/album, php: ., database: none, cache: none, domains: [{ALBUM}],
+    files: [uploads]}}
   blog: {{kind: app, source: faulty/album, php: ., database: mariadb, cache: none, domains: [{BLOG}]}}
   uploads: {{kind: files}}
   database: {{}}
