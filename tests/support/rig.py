@@ -18,6 +18,7 @@ from holdfast.common.debian import STABLE
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Directory, File, User, fill_values
 from holdfast.core.design.design import Design
+from holdfast.host.locks import hold_lock
 from holdfast.state.authority import CertifiedKey
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", "/var/cache"), "holdfast-test-rig")
@@ -25,6 +26,7 @@ PACKAGES = (
     *("ca-certificates", "curl", "haproxy", "nginx", "postgresql", "prometheus", "python3", "syslog-ng-core"),
     *("syslog-ng-mod-http", "systemd", "victoria-metrics"),
 )
+BUILD_TIMEOUT_S = 1800.0
 SETUP = """set -eu
 mount -t tmpfs rig "$1"; cd "$1"; mkdir upper work root
 mount -t overlay rig -o "lowerdir=$2,upperdir=upper,workdir=work" root
@@ -38,12 +40,14 @@ def debian_root(package_names: tuple[str, ...] = PACKAGES) -> Path:
     """Return a folder with Debian and some packages, which is made once."""
     packages = ",".join(package_names)
     root, draft = CACHE / f"{STABLE.codename}-{sha256(packages.encode()).hexdigest()[:12]}", CACHE / "draft"
-    if not root.exists():
-        subprocess.run(("rm", "-rf", draft), check=True)
-        CACHE.mkdir(parents=True, exist_ok=True)
-        options = ("--variant=essential", f"--include={packages}", "--dpkgopt=force-unsafe-io")
-        subprocess.run(("mmdebstrap", "--quiet", *options, STABLE.codename, draft), check=True)
-        draft.rename(root)
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with hold_lock(CACHE / "lock", BUILD_TIMEOUT_S):
+        if not root.exists():
+            # A build that was killed may have left this computer's /dev/shm and /sys mounted in its folder.
+            subprocess.run(("rm", "-rf", "--one-file-system", draft), check=True)
+            options = ("--variant=essential", f"--include={packages}", "--dpkgopt=force-unsafe-io")
+            subprocess.run(("mmdebstrap", "--quiet", *options, STABLE.codename, draft), check=True)
+            draft.rename(root)
     return root
 
 
