@@ -1,6 +1,7 @@
 """The command `release` with its judgement, before servers made of dicts that answer replays and have a log."""
 
 import asyncio
+import json
 import time
 from contextlib import nullcontext
 from dataclasses import asdict, astuple, dataclass, field
@@ -34,6 +35,11 @@ layers:
   app: {source: site, command: serve, domains: [shop.test], before_release: migrate}
 """
 PAGE = "shop.test/cart"
+LOGGED = (
+    "ValueError: no such column",
+    "The above exception was the direct cause of the following exception:",
+    "DETAIL:  Failing row contains (a customer's address).",
+)
 
 
 @dataclass
@@ -62,7 +68,7 @@ class Server(Settled):
 
     def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
         if argv[0] == "journalctl":
-            return Output(0, '{"__REALTIME_TIMESTAMP": "1", "MESSAGE": "ValueError: no such column"}')
+            return Output(0, "\n".join(json.dumps({"__REALTIME_TIMESTAMP": "1", "MESSAGE": text}) for text in LOGGED))
         return super().answer(argv, stdin)
 
     def _state(self, part: Data) -> Data:
@@ -136,7 +142,7 @@ def test_a_release_that_fails_the_replay_gets_no_visitor(shop):
     code, _, said = desk.holdfast("release", "-y")
     assert (code, is_old_everywhere(desk, world), "changing app@b" in said) == (Exit.ERROR, True, False)
     assert "GET /cart fails: it answers 500, against 200" in said
-    assert "app@a logged: ValueError: no such column" in said
+    assert ("app@a logged: ValueError: no such column" in said, said.count(" logged: ")) == (True, 1)
     drains = [each.split()[1] for each in world.servers["a"].done if "edge-drain " in each]
     assert drains == ["out", "out", "back"]
     assert "rolled back: GET /cart fails" in " ".join(desk.holdfast("release", "list", "-o", "json")[1].split())

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.core.context import RunContext
+from holdfast.core.contract.hooks.log_templates import extract_message
 from holdfast.core.contract.hooks.logs import LogQuery
 from holdfast.core.contract.hooks.traffic import Harm
 from holdfast.core.contract.kinds import HttpTerms
@@ -128,7 +129,7 @@ async def describe_findings(
     except WireError as error:
         return ctx.redact("\n  ".join(("", *lines, str(error))))
     # Secrets go first, because a shortened line could end with half of one.
-    journal = [JournalLine(line.at.timestamp(), line.unit, ctx.redact(line.text)) for line in logged]
+    journal = [JournalLine(line.at.timestamp(), line.unit, extract_message(ctx.redact(line.text))) for line in logged]
     for _ in range(_MAX_SHOWN_ERRORS):
         if reason := failure_reason(journal):
             lines.append(f"{member.name} logged: {''.join(filter(str.isprintable, reason))}")

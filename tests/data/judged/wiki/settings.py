@@ -34,4 +34,9 @@ TEMPLATES = [
 STATIC_URL, STATICFILES_DIRS, WHITENOISE_USE_FINDERS = "/static/", ["static"], True
 WIKI_ANONYMOUS_WRITE = WIKI_ANONYMOUS_CREATE = True
 WIKI_REVISIONS_PER_HOUR_ANONYMOUS = WIKI_REVISIONS_PER_MINUTES_ANONYMOUS = 10**6
-LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["all"]}}
+LOGGING = {
+    "version": 1,
+    "disable_existing_loggers": False,
+    "handlers": {"all": {"class": "logging.StreamHandler"}},
+    "root": {"handlers": ["all"]},
+}
