@@ -24,8 +24,9 @@ USER = "holdfast"
 # An access key with the same secret, which is no administrator's.
 LIMITED = "limited"
 FILER, S3 = 18888, 18333
-# The endpoint of `strict_s3_storage`, and the name that must resolve to its address.
-ENDPOINT, BUCKET_HOST = "store.test", "backups.store.test"
+# The endpoint of `strict_s3_storage`, and the name that must resolve to its address. A lab refuses the names of
+# other servers than its own.
+ENDPOINT, BUCKET_HOST = "a", "backups.a"
 # Takes the method and the path of a request, and returns the status and error code of a reply, or None to pass it on.
 Rule = Callable[[str, str], tuple[int, str] | None]
 
