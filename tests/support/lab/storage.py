@@ -118,7 +118,7 @@ def make_certificate(address: str, beside: Path) -> tuple[Path, Path]:
         "-subj",
         "/CN=store",
         "-addext",
-        f"subjectAltName=IP:{address},DNS:{ENDPOINT},DNS:*.{ENDPOINT}",
+        f"subjectAltName=IP:{address},DNS:{ENDPOINT},DNS:{BUCKET_HOST}",
         "-days",
         "2",
     )
