@@ -192,8 +192,8 @@ def test_the_word_for_the_database_comes_from_the_code_or_from_the_user(tmp_path
     ("files", "command", "doubts"),
     [
         ({"db.js": TABLE, "b.js": "require('./db')"}, "", []),
-        ({"migrate.js": TABLE}, "node migrate.js", []),
-        ({"reset.js": TABLE}, "node reset.js", ["before-release"]),
+        ({"migrate.js": TABLE}, "", ["before-release"]),
+        ({"reset.js": TABLE}, "", ["before-release"]),
         ({}, "", ["before-release"]),
     ],
 )
@@ -271,9 +271,10 @@ def test_enter_makes_a_required_variable_a_secret_that_must_be_set(desk):
         *((DATA / "languages" / name, None) for name in ("go", "java", "node", "ruby")),
     ],
 )
-def test_the_examples_need_no_answer(desk, folder, migration):
+def test_the_examples_need_no_answer_but_their_own_migration_script(desk, folder, migration):
     shutil.copytree(folder, desk.folder, dirs_exist_ok=True)
-    assert (desk.holdfast("init")[0], FILE.exists()) == (Exit.OK, True)
+    answer = ("--before-release", migration) if "migrate." in (migration or "") else ()
+    assert (desk.holdfast("init", *answer)[0], FILE.exists()) == (Exit.OK, True)
     assert read_layers()["app"].get("before_release") == migration
 
 

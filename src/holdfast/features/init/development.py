@@ -13,6 +13,7 @@ DEVELOPMENT_COMMAND = re.compile(
     r"|(ng|nx|vue-cli-service|webpack) serve|sleep infinity|pytest|rspec)\b|[\s:/-](dev|develop)(\s|$)(?<!--no-dev )"
     r"|\s--(reload|watch|debug)\b|^(vite|air)(\s+-|$)|tail -f /dev/null"
 )
+DEVELOPMENT_CODE = re.compile(r"(?i)(config|setting|environment|application)s?[/._-](dev|test|local)\w*\.|^scripts/")
 LOCAL_ADDRESS = r"localhost|127\.0\.0\.1|example\.(com|org)"
 
 

@@ -1,11 +1,10 @@
 """Plan a program's processes besides its web server: workers and migrations. A Procfile has the last word."""
 
 import re
-import shlex
 from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 
-from holdfast.features.init.development import DEVELOPMENT_COMMAND
+from holdfast.features.init.development import DEVELOPMENT_CODE, DEVELOPMENT_COMMAND
 from holdfast.features.init.planning.units import slugify
 from holdfast.features.init.project.folder import Plan, Project, Question
 
@@ -38,13 +37,24 @@ _MIGRATIONS = {
     "knex": ("npx knex migrate:latest", r"knexfile\.\w+"),
     "sequelize": ("npx sequelize-cli db:migrate", r"(\.sequelizerc|migrations/.*)"),
 }
-_MIGRATION_SCRIPT = re.compile("(db:)?migrate(:deploy|:up)?|migration:run")
+# A script of package.json that is nothing but a tool's own command. Its name proves nothing.
+_MIGRATION_SCRIPT = re.compile(
+    r"(npx )?(node-pg-migrate up|db-migrate up|dbmate up|knex migrate:latest|sequelize(-cli)? db:migrate"
+    r"|prisma migrate deploy|drizzle-kit migrate|typeorm[\w-]* (-d [\w./-]+ )?migration:run( -d [\w./-]+)?)"
+)
+# Commands and settings that delete tables, or may do so without asking.
+_DELETES_DATA = re.compile(
+    r"--accept-data-loss|--force-reset|migrate[: ](fresh|refresh|reset)\b"
+    r"|\bdb:(drop|reset|wipe|schema:load|seed:replant)"
+    r"|(schema|database):drop|fixtures:load(?!.*--append)|manage\.py (flush|reset_db)|drizzle-kit push.{,80}--force"
+    r"|\.sync\(\{ ?force: true|dropSchema: true|ddl-auto[=: ]{1,2}create"
+)
 _RUNS_MIGRATIONS = re.compile(r"migrat|db:prepare|db (upgrade|push)|alembic")
 _CREATES_TABLES = re.compile(
     r"(?i:migrat(e|ions?)(\.up|\.latest|_?db|_?database)?!?\((?!app|\)\s{,9}[:{])|create table if not exists)"
     r"|(goose|umzug)\.[uU]p|create_all\b|sequelize\.sync\(|synchronize: true|ddl-auto[=: ]{1,2}update|mode=always"
 )
-_INTERPRETERS = {".js": "node", ".mjs": "node", ".php": "php", ".py": "python"}
+_SCRIPT_SUFFIXES = (".js", ".mjs", ".php", ".py")
 _IMPORT = r"(import|from|require|include).{,200}\b"
 # With such code, tables may be created only on request.
 _MANUAL_STEP = re.compile(r"""__main__|\.command\(|['"]-{,2}(migrate|init-?db)['"]""")
@@ -81,15 +91,17 @@ def guess_port(project: Project, start: str, is_given: bool = False) -> tuple[in
 
 def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], start: str = "") -> None:
     """Set the commands that a Procfile gives. ``start`` is what the web server's own command runs."""
-    workers = {}
+    workers, unfit_names = {}, [name for name, command in procfile.items() if DEVELOPMENT_COMMAND.search(command)]
     for name, command in procfile.items():
         if name in ("web", "release"):
             plan.app["command" if name == "web" else "before_release"] = command
+            if name in unfit_names:
+                plan.obstacles.append(f"`{name}` in the Procfile is for development. Give it one for production.")
+        elif name in unfit_names:
+            plan.assumed.append(f"`{name}` in the Procfile is for development, so it is left out.")
         elif not _UNUSED_PROCESS.fullmatch(name):
             single = {"single": True} if _SCHEDULER.search(f"{name} {command}") else {}
             workers[slugify(name) or "worker"] = {"command": command} | single
-        if DEVELOPMENT_COMMAND.search(command):
-            plan.obstacles.append(f"`{name}` in the Procfile is for development. Give it a command for production.")
     if procfile:
         plan.found.append(f"A Procfile with {', '.join(procfile)}.")
     if workers:
@@ -98,6 +110,9 @@ def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], sta
         return
     queue = project.needs("|".join(_QUEUES))
     doubt = f"Nothing would run the jobs of {queue}." if queue and not _QUEUES[queue] else ""
+    doubt = doubt or (
+        "The Procfile has no worker for production." if unfit_names and "web" not in unfit_names else ""
+    )
     question = Question("worker", "Which command runs its jobs, or none?", _QUEUES.get(queue, "none"), doubt)
     if (command := plan.choose(question)) not in ("", "none"):
         plan.app["workers"] = {"worker": {"command": command}}
@@ -105,31 +120,59 @@ def plan_procfile(project: Project, plan: Plan, procfile: Mapping[str, str], sta
 
 def plan_migration(project: Project, plan: Plan, start: str) -> None:
     """Set ``before_release``, unless ``start``, the web server's command with its scripts, migrates by itself."""
+    # This runs against live data at every release, so it must never be a guess from a name.
     command, doubt = plan.app.get("before_release", ""), ""
     has_tables = "database" in plan.layers or plan.database == "sqlite"
     if has_tables and not command and not _RUNS_MIGRATIONS.search(start):
-        command, doubt = _guess_migration(project, plan, start)
+        command, doubt = _find_migration(project, plan, start)
+    if deletion := _DELETES_DATA.search(follow_scripts(project, command, re.findall(r"[\w:./-]+", command))):
+        command, doubt = "", f"Its release step is left out: `{deletion[0]}` can delete data at every release."
     question = Question("before-release", "Which command migrates the database?", command or "none", doubt)
     plan.app["before_release"] = "" if (answer := plan.choose(question)) == "none" else answer
+    files = [file for file in project.search(_DELETES_DATA)[:20] if _runs(project, file, start)]
+    texts = {"The start command": start} | {file: project.sources[file] for file in files}
+    for place, text in texts.items():
+        if has_tables and not DEVELOPMENT_CODE.search(place) and (deletion := _DELETES_DATA.search(text)):
+            plan.obstacles.append(f"{place} has `{deletion[0]}`, which can delete data at a start. Remove it.")
 
 
-def _guess_migration(project: Project, plan: Plan, start: str) -> tuple[str, str]:
-    """Return the command that migrates, or "" if the program does that by itself, and a doubt."""
+def _runs(project: Project, file: str, start: str) -> bool:
+    """Return whether a source file seems to be part of the running site, rather than a script to run by hand."""
+    path = PurePosixPath(file)
+    if path.suffix not in _SCRIPT_SUFFIXES or path.stem in f"index __init__ {start}":
+        return True
+    return "\nnamespace " in project.sources[file] or bool(re.search(_IMPORT + re.escape(path.stem), project.code))
+
+
+def _find_migration(project: Project, plan: Plan, start: str) -> tuple[str, str]:
+    """Return a tool's command that migrates, or "" if there is none, and a doubt."""
     commands = [line for tool, (line, files) in _MIGRATIONS.items() if project.needs(tool) and project.find(files)]
-    scripts = filter(_MIGRATION_SCRIPT.fullmatch, project.scripts)
-    commands += [f"npm run {name}" for name in scripts if not re.search("dev|reset", project.scripts[name])]
-    files = [] if project.needs(".*alembic") else project.search(_CREATES_TABLES)
-    for path in map(PurePosixPath, files[:20]):
-        is_used = path.stem in f"index __init__ {start}" or re.search(_IMPORT + re.escape(path.stem), project.code)
-        if path.suffix in _INTERPRETERS and not (is_used or commands or "\nnamespace " in project.sources[str(path)]):
-            doubt = "" if path.stem == "migrate" else f"Nothing seems to run {path}, which creates tables."
-            return f"{_INTERPRETERS[path.suffix]} {shlex.quote(str(path))}", doubt
+    scripts = filter(_MIGRATION_SCRIPT.fullmatch, project.scripts.values())
+    commands += [f"npx {script.removeprefix('npx ')}" for script in scripts]
     if commands:
         # These frameworks bring their tool along. It is on the PATH, unless the image's own command needs help, too.
         has_tool = re.search("manage|rails|php", commands[0]) and not re.search("env/bin/|(uv|poetry) run ", start)
         is_unproven = plan.has_own_image and not has_tool
         return commands[0], "The image does not seem to migrate, and may lack the tool." if is_unproven else ""
-    is_automatic = files and not any(_MANUAL_STEP.search(project.sources[file]) for file in files)
+    if project.needs(".*(flyway|liquibase).*"):
+        if tables := ", ".join(_list_missing_tables(project)):
+            plan.to_do.append(f"No migration creates {tables}. Load a dump with `holdfast app import`.")
+        return "", "Its migrations cannot start from an empty database." if tables else ""
+    files = [] if project.needs(".*alembic") else project.search(_CREATES_TABLES)[:20]
+    manual = [file for file in files if not _runs(project, file, start) or _MANUAL_STEP.search(project.sources[file])]
+    manual += [f"npm run {name}" for name in project.scripts if re.fullmatch("(db:)?migrat(e|ion)(:up|:run)?", name)]
+    if files and not manual:
+        return "", ""
     dumps = [name for name in project.find(r".*\.sql")[:20] if "create table" in project.read(name).lower()]
-    doubt = "No code seems to make tables." + (f" `holdfast app import` can load {dumps[0]}." if dumps else "")
-    return "", "" if is_automatic or project.needs(".*(flyway|liquibase).*") else doubt
+    step = f"`holdfast app import` can load {dumps[0]}" if dumps else "the project has no SQL file with its tables"
+    plan.to_do.append(f"Unless --before-release makes all tables, the site needs a dump: {step}.")
+    if manual:
+        return "", f"Nothing seems to run {', '.join(manual[:3])}, which may create tables, or delete them."
+    return "", f"No code seems to make tables: {step}."
+
+
+def _list_missing_tables(project: Project) -> list[str]:
+    """Return the tables that versioned SQL migrations alter, although none creates them."""
+    text = re.sub(r"--.*|[`\"]|if (not )?exists |only |public\.", "", project.read_all(r".*/V\d[^/]*\.sql").lower())
+    created = re.findall(r"(?:create\s+table|\bto)\s+(\w+)", text)
+    return sorted(set(re.findall(r"alter\s+table\s+(\w+)", text)).difference(created))[:5]

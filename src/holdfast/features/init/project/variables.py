@@ -8,7 +8,7 @@ from itertools import product
 from holdfast.config.env_file import read_assignments
 from holdfast.config.validation.plain_secrets import is_secret
 from holdfast.engines.app.weaknesses import is_for_development
-from holdfast.features.init.development import LOCAL_ADDRESS
+from holdfast.features.init.development import DEVELOPMENT_CODE, LOCAL_ADDRESS
 from holdfast.features.init.project.folder import MANUALS, SAMPLE_ENV_FILE, Plan, Project
 
 _NAME = r"\b[A-Z][A-Z0-9_]{1,80}\b"
@@ -19,7 +19,6 @@ _READ = re.compile(
     r"""\b(?=\w{,40}(?:DATABASE|REDIS)_URL\b(?! = ['"])|\w{2,80}: (?:z|Joi)\.))"""
     f"({_NAME})"
 )
-_DEVELOPERS_CODE = re.compile(r"(?i)(config|setting|environment|application)s?[/._-](dev|test|local)\w*\.|^scripts/")
 _UNPACKED = re.compile(r"\{([^{}]{1,2000})\} = process\.env\b")
 _DOCUMENTED = re.compile(rf"""(?m)(?:(?:-e|--env|export|:set) ['"]?|^ {{2,12}}(?:- )?)({_NAME})[=:]""")
 # These patterns are applied to short excerpts: a file's name, and a variable's line with § for its name.
@@ -30,13 +29,14 @@ _DEFAULT = re.compile(
     r"|\{§(-|:(?!\?))|:.*(?i:default|bool).*§|§.*\n.*(Option<|: bool)"
 )
 _COMPLAINT = re.compile(
-    r"(?i:§\W{,3}(\w+ ){,3}(is required|must be (set|defined|provided))|(missing|(must|please) set) [\w :`'\"]{,40}§)"
+    r"(?i:§\W{,3}(\w+ ){,3}(is required|must (be (set|defined|provided)|contain|not be empty))"
+    r"|(missing|(must|please) set) [\w :`'\"]{,40}§)|if not §:\s+raise"
     r'|§(,|" )required(?!:"false)|§., (mandatory|required)=True|\{§:\?'
     r"|(!|not |unless )(process\.|os\.)?(?i:(get)?env).{1,10}§.*(\n.*)?(throw|raise)"
     r"""|§.*(\n.*)?(== ""|is None).*\n.*(Fatal|panic|raise|Errorf|errors\.New)"""
 )
 _TEST = re.compile(
-    r"""\b(if|elif|unless|isset)\b.*§|= (?!os\.environ\[).*§.*\n\s*if\b"""
+    r"""\b(if(?! err :=)|elif|unless|isset)\b.*§|= (?!os\.environ\[).*§.*\n\s*if\b"""
     r"""|§['"\])]*(\s*(\?|&&|[=!]=|\.presen)| (and|in|if)\b)"""
 )
 _STRICT_READ = re.compile(
@@ -70,7 +70,7 @@ _STORE_VARIABLES = {"database": DATABASE_VARIABLES, "cache": _CACHE_VARIABLES}
 # Keys that only the application itself uses, so that any random value will do.
 _OWN_SECRET = re.compile(
     r"((ACCESS|APP|AUTH|BETTER|COOKIE|CSRF|DJANGO|FLASK|JWT|NEXTAUTH|REFRESH|SESSION|TOKEN)_){,3}SECRET(_KEY(_BASE)?)?"
-    r"|(APP|JWT|SESSION)_KEY|(COOKIE|JWT|SESSION)_[A-Z]+_SECRET|\w+_PASSWORD_SALT"
+    r"|(APP|JWT|SESSION)_(SIGNING_)?KEY|(COOKIE|JWT|SESSION)_[A-Z]+_SECRET|\w+_PASSWORD_SALT"
 )
 _OWN_URL = re.compile(
     r"(NEXT_PUBLIC_)?(APP|(BETTER_|NEXT)?AUTH|BASE|PUBLIC|ROOT|SITE)_URL|SITE_ROOT|ORIGIN|\w*CSRF_TRUSTED_ORIGINS"
@@ -105,7 +105,7 @@ def read_examples(project: Project) -> dict[str, str]:
 
 def find_needs(project: Project, start: str = "") -> dict[str, Need]:
     """Return the variables of a project's code, samples and manuals, and of ``start``, the scripts that start it."""
-    texts = {file: text for file, text in project.sources.items() if not _DEVELOPERS_CODE.search(file)}
+    texts = {file: text for file, text in project.sources.items() if not DEVELOPMENT_CODE.search(file)}
     texts["start.sh"] = start
     templates = "\n".join(text for file, text in texts.items() if file.endswith((".sh", "ml", ".properties")))
     names = find_variables("\n".join(texts.values())) | set(re.findall(rf"\$\{{?({_NAME})", templates))
@@ -151,6 +151,8 @@ def _judge(name: str, excerpts: Sequence[str], is_declared: bool) -> Need:
         if is_for_development(name, "true") and re.search(r"(?i)(?<!== )['\" =]true", defaults[0]):
             return Need.REQUIRED
         is_unfit = "MIGRAT" in name or any(re.search(unfit, text) for text in defaults)
+        # A default in one place does not help another that insists on a value.
+        is_unfit = is_unfit or any(_STRICT_READ.search(text) and not _DEFAULT.search(text) for text in reads)
         return Need.UNPROVEN if is_unfit or any(map(_COMPLAINT.search, excerpts)) else Need.OPTIONAL
     if any(map(_COMPLAINT.search, excerpts)):
         return Need.REQUIRED
