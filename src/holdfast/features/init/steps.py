@@ -34,7 +34,7 @@ from holdfast.features.init.planning.prices import PRICES, PRICES_FILE, Prices
 from holdfast.features.init.planning.propose import assess, propose
 from holdfast.features.init.planning.reading import ANSWERS_FILE, format_answers_file, load_answers
 from holdfast.features.init.planning.units import slugify
-from holdfast.features.init.project.folder import read_project
+from holdfast.features.init.project.folder import MANIFESTS, read_project
 
 WORDPRESS = Path(__file__).parents[2] / "demo-files/wordpress"
 # The files of the sample application for each runtime. {root} stands for the document root.
@@ -64,6 +64,13 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     if (must_keep_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists, so init has left it as it is. Next: holdfast check")
     if not answers and holds_code(file):
+        manifests = read_project(file.parent).find(rf"[\w.-]+/({MANIFESTS}|Dockerfile|index\.php)")
+        if parts := sorted({f"{name.partition('/')[0]}/" for name in manifests}):
+            say(
+                f"Nothing is written, because the project is in {format_list(parts)}. Run init there. Several parts "
+                "become layers of one cluster file, each with its `source` and `path` (docs/how-to/several-apps.md)."
+            )
+            return False
         say(
             "init recognises no project here, so nothing is written. Add a Dockerfile for production or PHP's "
             "index.php, or name the folder of a static site with --static FOLDER (docs/how-to/from-folder.md). "

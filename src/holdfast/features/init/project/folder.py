@@ -29,7 +29,8 @@ _SQLITE_SUFFIXES = ("", "-wal", "-shm", "-journal")
 _WORDPRESS_CODE = tuple(f"/wp-content/{name}" for name in ("languages", "mu-plugins", "plugins", "themes"))
 _PHP_CODE = ("*.php", "vendor", "/wp-admin", "/wp-includes", *_WORDPRESS_CODE)
 # Folders with third-party code, tests, documentation or build output. They do not show how the project runs.
-_IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|tst|spec|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
+_OTHERS_CODE = r"vendor|dist|build|^system/(core|database|helpers|libraries)"
+_IRRELEVANT_FOLDER = re.compile(rf"(.*/)?({_OTHERS_CODE}|tests?|tst|spec|__tests__|e2e|docs?|examples?|\.[^/]+)/")
 _LOCK_FILE = re.compile(r".*([.-]lock(b|\.json|\.yaml)?|go\.sum|\.ruby-version|\.tool-versions)")
 # A terminal gets these questions even if there is no doubt.
 _USUAL_OPTIONS = ("database", "cache", "uploads", "pooling")

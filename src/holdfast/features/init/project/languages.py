@@ -36,6 +36,8 @@ def plan_ruby(project: Project, plan: Plan) -> None:
     named = re.search(r"""(?m)^ *ruby[ ("'~>=]+(\d\.\d+(\.\d+)?)""", f"{project.read('Gemfile.lock')}\n{gemfile}")
     version = find_version(project, "ruby", ".ruby-version") or (named[1] if named else "")
     version = _choose_version(plan, "Ruby", version, "3.4")
+    if re.match(r"[12]\.|3\.0", version):
+        plan.obstacles.append(f"The image of Ruby {version} has an unmaintained Debian. Use Ruby 3.1 or later.")
     toolchain = Toolchain(f"Ruby {version}", f"ruby:{version}-slim", install=["bundle install"])
     toolchain.environment = {"BUNDLE_WITHOUT": "development:test", "BUNDLE_PATH": "/home/app/bundle"}
     toolchain.packages = [package for gem, package in _GEM_PACKAGES.items() if gem in project.dependencies]

@@ -55,6 +55,8 @@ def choose_node(project: Project) -> str:
     version = find_version(project, "node(?:js)?", ".nvmrc", ".node-version").partition(".")[0]
     version = version or _CODE_NAMES.get(project.read(".nvmrc").strip().lower().removeprefix("lts/"), "")
     is_too_old = bool(node_version_conflict(text, STABLE))
+    if "node:sqlite" in project.code and int(version or 0) < int(DEFAULT_NODE):
+        return DEFAULT_NODE
     if version:
         return version if int(version) != debian or is_too_old else ""
     wanted = project.read_section("package.json", "volta") | project.read_section("package.json", "engines")

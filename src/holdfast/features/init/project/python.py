@@ -48,6 +48,9 @@ _COMPILED_PACKAGES = {
     "python-ldap": (("libldap-dev", "libsasl2-dev"), ("libldap2",)),
     "uwsgi": (("libpcre2-dev",), ()),
 }
+# Packages that are often imported but not listed. Any other name might belong to a stranger on PyPI.
+_COMMON_IMPORT = re.compile(r"(?m)^(?:import|from) (requests|httpx|numpy|pandas|openpyxl|pytz)\b")
+_NAMED_LOCALE = re.compile(r"""setlocale\([\w.]{1,30}, ?['"][a-z]{2}_""")
 _APPLICATION = re.compile(r"(?m)^(\w+)(?:: \w+)? = (?:\w+\.)?(Flask|FastAPI|Starlette|create_app)\(")
 _APPLICATION_FILES = r"(\w+/)?(wsgi|asgi|app|application|main|server|run|__init__)\.py"
 
@@ -97,7 +100,10 @@ def prepare_python(project: Project, plan: Plan, root: str, wanted: Sequence[str
     manifest, requirements = find_requirements(project, root)
     version = _choose_python(project, requirements)
     toolchain = Toolchain(f"Python {version} with {manifest or 'no list of dependencies'}")
-    if additions := [name for name in wanted if name not in requirements]:
+    imports = set(_COMMON_IMPORT.findall("\n".join(project.sources[file] for file in project.search(_COMMON_IMPORT))))
+    imported = [name for name in sorted(imports) if not project.find(rf"(.*/)?{name}(/__init__)?\.py")]
+    toolchain.packages += ["locales-all"] if project.search(_NAMED_LOCALE) else []
+    if additions := [name for name in (*wanted, *imported) if name not in requirements]:
         plan.assumed.append(f"These packages are also installed: {', '.join(additions)}.")
     for name in _COMPILED_PACKAGES.keys() & {*requirements, *additions}:
         toolchain.build_packages += _COMPILED_PACKAGES[name][0]

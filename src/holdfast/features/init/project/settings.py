@@ -3,16 +3,18 @@
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from holdfast.common.errors import UsageError
 from holdfast.config.fields import IMAGE_VARIABLE
 from holdfast.config.validation.plain_secrets import has_secret, is_secret
 from holdfast.engines.app.weaknesses import is_for_development
 from holdfast.features.init.development import LOCAL_ADDRESS
+from holdfast.features.init.project.fixed_settings import list_env_readers, list_fixed_addresses
 from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question
 from holdfast.features.init.project.stores import SQLITE, plan_urls, select_database
 from holdfast.features.init.project.variables import (
+    DATABASE_VARIABLES,
     Need,
     connect_urls,
     connect_variables,
@@ -32,6 +34,10 @@ _DATABASE_PATH = re.compile(r"(\w+_)?(DB|DATABASE|SQLITE)_(FILE\w*|PATH|DIR|UR[I
 _PLAIN_VALUE = re.compile(r"(?i)(?!.*(your|xx|change|dev|test|ample|local|debug|mock))[\w-]{1,20}")
 # A site serves its pages without the services that these variables are about.
 _SIDE_SERVICE = re.compile(r"(?!.*(ADMIN|AUTH_)).*(MAIL|SMTP|SENDGRID|LDAP|SENTRY|ANALYTICS|CAPTCHA|MEMCACHE|SKIP_)")
+_WRITES_ENV = re.compile(r"""(file_put_contents|writeFile(Sync)?)\((\$?env(File|Path)?,|[^,\n]{,80}\.env['"])""")
+_CLUSTER_VARIABLES = ("HOST", "PORT", *DATABASE_VARIABLES.values())
+_OWN_PORT = re.compile(r"(APP|HTTP|LISTEN|SERVER|WEB)_PORT")
+_DEFAULT_MODE = re.compile(r"""\b([A-Z_]{3,40})['"\])]{,2}(?:,| or| \|\|| \?\?) ?['"]development['"]""")
 _SAMPLE_WORD = "[._-](dist|example|sample|template)"
 _CONFIGURATION = r"(.*/)?(config|resources)/(application|default|production|config|settings)\.(ya?ml|json|properties)"
 
@@ -44,6 +50,7 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
     needs, words, examples = dict(needs), _read_answer(plan), read_examples(project)
     selectors = [] if is_connected else select_database(project, plan, needs)
     connect_urls(project, plan, needs)
+    _set_port_and_mode(project, plan, needs)
     unset_names = connect_variables(plan, needs, examples)
     plan_urls(project, plan, needs)
     # An image's own values stay, unless they are a developer's. Its passwords are the same for all its users.
@@ -66,16 +73,44 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
     doubts += _list_hidden_settings(project, plan)
     # PHP keeps its sessions in the cache by itself, so its code need not know that address.
     gaps += [] if is_connected or "php" in plan.app else describe_missing_parts(plan, "cache", needs)
-    plan.obstacles += [] if is_connected else describe_missing_parts(plan, "database", needs)
+    missing = [] if is_connected else describe_missing_parts(plan, "database", needs)
+    plan.obstacles += [*missing, *list_fixed_addresses(project, bool(missing)), *list_env_readers(project, plan)]
+    for file in project.search(_WRITES_ENV)[:1]:
+        gaps.append(f"{file} writes .env, but the code is read-only, so it needs those variables from the cluster.")
     text = "Which variables does it need (NAME=VALUE, or NAME for a secret)?"
     offers = {name: f"{name}={examples[name]}" for name in names if _is_plain(name, examples.get(name, ""))}
     guess = [offers.get(name, name) for name in (*required, *unproven) if name in offers or name in required]
     plan.choose(Question("env", text, shlex.join(guess) or ("" if gaps else "none"), " ".join(gaps + doubts)))
-    if unset := ", ".join(name for name in names if needs[name] is Need.FEATURE):
+    # An answer for some variables must not hide the others.
+    listed = {Need.FEATURE, Need.UNPROVEN} if "env" in plan.answers else {Need.FEATURE}
+    if unset := ", ".join(name for name in names if needs[name] in listed):
         plan.to_do.append(f"These have no value. Give those that you need with --env or `secret set`: {unset}.")
+    named = {name for name in names if needs[name] is not Need.OPTIONAL}
+    _report_samples(plan, (examples.keys() & needs.keys()) - named)
     if gaps and "none" not in words:
         plan.environment |= {name: f"@@{name}@@" for name in required}
         plan.obstacles += [f"{gap} Add --env for that, or --env none." for gap in gaps if "env" in plan.answers]
+    elif gaps:
+        plan.assumed.append(f"--env none overrules this: {' '.join(gaps)}")
+
+
+def _set_port_and_mode(project: Project, plan: Plan, needs: Mapping[str, Need]) -> None:
+    """Give a program its port under another name than PORT, and leave no mode at its default for development."""
+    ports = [name for name in needs if _OWN_PORT.fullmatch(name) and needs[name] is not Need.OPTIONAL]
+    values = dict.fromkeys(ports if len(ports) == 1 and "php" not in plan.app else (), "@@PORT@@")
+    if re.search(r"\bproduction\b", project.code):
+        values |= dict.fromkeys(sorted(needs.keys() & _DEFAULT_MODE.findall(project.code)), "production")
+    plan.environment |= {name: values[name] for name in values if name not in plan.image_variables | plan.environment}
+
+
+def _report_samples(plan: Plan, names: Collection[str]) -> None:
+    """Name the sample's variables that stay unset, and those that an image needs earlier than it gets them."""
+    given = {*plan.environment, *plan.secrets, *plan.image_variables, *_CLUSTER_VARIABLES}
+    if unset := ", ".join(sorted(set(names) - given)):
+        plan.assumed.append(f"It seems to do without these variables of its sample: {unset}.")
+    for name in sorted(plan.environment.keys() - plan.app.get("build_args", {}).keys()):
+        if plan.has_own_image and name.startswith(("VITE_", "REACT_APP_")):
+            plan.obstacles.append(f"Pages get {name} only in the build. Add an ARG, and set it under `build_args`.")
 
 
 def _read_answer(plan: Plan) -> list[str]:
