@@ -32,6 +32,12 @@ def test_a_port_variable_of_another_name_gets_the_port(tmp_path, line, value):
     assert make_plan(tmp_path, files).environment.get("APP_PORT") == value
 
 
+@pytest.mark.parametrize(("length", "secrets"), [(32, ["SECRET_KEY"]), (50, [])])
+def test_a_key_that_must_be_longer_than_a_generated_one_is_the_users(tmp_path, length, secrets):
+    plan = make_plan(tmp_path, IMAGE | {"a.py": f"SECRET_KEY = env('SECRET_KEY')\nif len(SECRET_KEY) < {length}:"})
+    assert (plan.secrets, "secret set SECRET_KEY (50" in str(plan.to_do)) == (secrets, not secrets)
+
+
 def test_a_mode_does_not_stay_at_its_default_for_development(tmp_path):
     code = "dict(production=Live)[os.getenv('SHOP_CONFIG', 'development')]"
     assert make_plan(tmp_path, FLASK | {"config.py": code}).environment["SHOP_CONFIG"] == "production"
@@ -65,8 +71,8 @@ def test_a_variable_for_pages_does_not_reach_an_images_build(tmp_path):
 
 def test_python_gets_the_locale_and_the_common_packages_that_it_uses(tmp_path):
     code = "import requests\nimport httpx\nimport stranger\nlocale.setlocale(locale.LC_TIME, 'pt_BR.UTF-8')"
-    app = make_plan(tmp_path, FLASK | {"views.py": code, "httpx.py": ""}).app
-    assert (app["requirements"], app["packages"]) == (["requirements.txt", "gunicorn", "requests"], ["locales-all"])
+    app = make_plan(tmp_path, FLASK | {"views.py": code, "httpx.py": "", "commands/a.py": "import pandas"}).app
+    assert (app["requirements"][1:], app["packages"]) == (["gunicorn", "pandas", "requests"], ["locales-all"])
 
 
 def test_a_module_that_debians_node_lacks_gets_an_image(tmp_path):

@@ -141,8 +141,7 @@ def _complete_layer(layer: str, options: Options, project: Project, plan: Plan, 
     env_files = (path[1:] for path in plan.app.pop("exclude", ()))
     plan.exclude += [anchor_pattern(path) for path in env_files if not is_excluded(path, patterns)]
     plan.environment = options.get("environment", {}) | plan.environment
-    # The plan may have dropped the release step.
-    options.pop("before_release", None)
+    options.pop("before_release", None)  # The plan may have dropped it.
     options |= plan.list_layers(project)["app"]
     for sentence in (*plan.assumed, *plan.to_do):
         report.add(f"{layer}.build", sentence)

@@ -100,8 +100,8 @@ def prepare_python(project: Project, plan: Plan, root: str, wanted: Sequence[str
     manifest, requirements = find_requirements(project, root)
     version = _choose_python(project, requirements)
     toolchain = Toolchain(f"Python {version} with {manifest or 'no list of dependencies'}")
-    imports = set(_COMMON_IMPORT.findall("\n".join(project.sources[file] for file in project.search(_COMMON_IMPORT))))
-    imported = [name for name in sorted(imports) if not project.find(rf"(.*/)?{name}(/__init__)?\.py")]
+    imports = sorted(set(_COMMON_IMPORT.findall(project.code)))
+    imported = [name for name in imports if not project.find(rf"(.*/)?{name}(/__init__)?\.py")]
     toolchain.packages += ["locales-all"] if project.search(_NAMED_LOCALE) else []
     if additions := [name for name in (*wanted, *imported) if name not in requirements]:
         plan.assumed.append(f"These packages are also installed: {', '.join(additions)}.")

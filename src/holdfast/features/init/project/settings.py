@@ -35,7 +35,8 @@ _PLAIN_VALUE = re.compile(r"(?i)(?!.*(your|xx|change|dev|test|ample|local|debug|
 # A site serves its pages without the services that these variables are about.
 _SIDE_SERVICE = re.compile(r"(?!.*(ADMIN|AUTH_)).*(MAIL|SMTP|SENDGRID|LDAP|SENTRY|ANALYTICS|CAPTCHA|MEMCACHE|SKIP_)")
 _WRITES_ENV = re.compile(r"""(file_put_contents|writeFile(Sync)?)\((\$?env(File|Path)?,|[^,\n]{,80}\.env['"])""")
-_CLUSTER_VARIABLES = ("HOST", "PORT", *DATABASE_VARIABLES.values())
+_LONG_KEY = re.compile(r"\b([A-Z_]{3,40})(?:\)|\.length) < (\d{2,3})\b")
+_GENERATED_LENGTH = 32
 _OWN_PORT = re.compile(r"(APP|HTTP|LISTEN|SERVER|WEB)_PORT")
 _DEFAULT_MODE = re.compile(r"""\b([A-Z_]{3,40})['"\])]{,2}(?:,| or| \|\|| \?\?) ?['"]development['"]""")
 _SAMPLE_WORD = "[._-](dist|example|sample|template)"
@@ -52,6 +53,11 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
     connect_urls(project, plan, needs)
     _set_port_and_mode(project, plan, needs)
     unset_names = connect_variables(plan, needs, examples)
+    for name, length in _LONG_KEY.findall(project.code):
+        if name in plan.secrets and int(length) > _GENERATED_LENGTH:
+            plan.secrets.remove(name)
+            plan.environment[name] = f"@@{name}@@"
+            plan.to_do.append(f"Before the first apply: holdfast secret set {name} ({length} characters or more)")
     plan_urls(project, plan, needs)
     # An image's own values stay, unless they are a developer's. Its passwords are the same for all its users.
     for name, value in plan.image_variables.items():
@@ -105,7 +111,7 @@ def _set_port_and_mode(project: Project, plan: Plan, needs: Mapping[str, Need]) 
 
 def _report_samples(plan: Plan, names: Collection[str]) -> None:
     """Name the sample's variables that stay unset, and those that an image needs earlier than it gets them."""
-    given = {*plan.environment, *plan.secrets, *plan.image_variables, *_CLUSTER_VARIABLES}
+    given = {*plan.environment, *plan.secrets, *plan.image_variables, "HOST", "PORT", *DATABASE_VARIABLES.values()}
     if unset := ", ".join(sorted(set(names) - given)):
         plan.assumed.append(f"It seems to do without these variables of its sample: {unset}.")
     for name in sorted(plan.environment.keys() - plan.app.get("build_args", {}).keys()):
