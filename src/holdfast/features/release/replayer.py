@@ -18,7 +18,7 @@ from holdfast.core.design.design import Design
 from holdfast.core.fleet import probes_of
 from holdfast.core.status.comparison import Regression
 from holdfast.core.status.journals import search_journal
-from holdfast.core.status.log_excerpts import JournalLine, failure_reason, plain_text
+from holdfast.core.status.log_excerpts import MAX_REASON_LENGTH, JournalLine, failure_line
 from holdfast.core.status.traffic import TIMEOUT_S, run_collectors
 from holdfast.features.release.replay import Answers, is_still_worse
 from holdfast.features.release.service.replay import Answer
@@ -131,7 +131,7 @@ async def describe_findings(
     # Secrets go first, because a shortened line could end with half of one.
     journal = [JournalLine(line.at.timestamp(), line.unit, extract_message(ctx.redact(line.text))) for line in logged]
     for _ in range(_MAX_SHOWN_ERRORS):
-        if reason := failure_reason(journal):
+        if reason := failure_line(journal)[:MAX_REASON_LENGTH]:
             lines.append(f"{member.name} logged: {''.join(filter(str.isprintable, reason))}")
-            journal = [line for line in journal if not plain_text(line.text).startswith(reason)]
+            journal = [line for line in journal if not line.text.startswith(reason)]
     return ctx.redact("\n  ".join(("", *lines)))
