@@ -135,7 +135,10 @@ def test_restore_and_expire_both_accept_damaged_pages(monkeypatch: pytest.Monkey
     monkeypatch.setattr(backups, "sftp_relay", lambda _: nullcontext(()))
     monkeypatch.setattr(restoring, "location_of", str)
     restoring.restore_first_usable("data", "shop", [(1, {"label": "F"})], (), None, Path("config"))
-    backups.run_expire("shop", 1, 2)
+    monkeypatch.setattr(backups, "query_info", lambda *_: [])
+    monkeypatch.setattr(backups, "read_test_results", lambda *_: {})
+    monkeypatch.setattr(backups, "read_config", lambda _: Mock(getint=lambda *_: 14))
+    backups.expire("shop", 1)
     assert [call.args[-1] for call in run.call_args_list if option in call.args] == ["restore", "expire"]
 
 
