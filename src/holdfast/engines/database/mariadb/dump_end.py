@@ -51,7 +51,8 @@ class EndCheck:
     def require_end(self) -> None:
         """Raise DumpError unless the dump may end here."""
         if not self._at_end:
-            raise DumpError(f"{TRUNCATED_MESSAGE}. Do not use --compact, which leaves those lines out")
+            hint = "End a complete script that was written by hand with the line `-- Dump completed`"
+            raise DumpError(f"{TRUNCATED_MESSAGE}. Do not use --compact, which leaves those lines out. {hint}")
 
     def _feed_setting(self, text: bytes) -> None:
         if (self._in_header or self._at_end) and (saved := _SAVED.findall(text)):
