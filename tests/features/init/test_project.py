@@ -46,6 +46,12 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return Desk(tmp_path, monkeypatch, capsys)
 
 
+def test_a_key_that_must_be_long_is_left_to_the_user_and_is_long_in_the_build_too(tmp_path):
+    plan = make_plan(tmp_path, DJANGO | {"shop/checks.py": "if len(SECRET_KEY) < 50: raise SystemExit"})
+    (key,) = (word for word in plan.app["build"][0].split() if word.startswith("SECRET_KEY="))
+    assert (plan.secrets, len(key.removeprefix("SECRET_KEY="))) == ([], 50)
+
+
 def test_django_gets_an_overlay_and_placeholders_for_its_build(tmp_path: Path) -> None:
     plan = make_plan(tmp_path, DJANGO | {"shop/pay.py": "env('PAY_TOKEN'), env('DB_PORT')"}, env="PAY_TOKEN")
     assert plan.app["requirements"] == ["requirements.txt", "gunicorn", "whitenoise", "psycopg2-binary"]

@@ -43,6 +43,11 @@ _SAMPLE_WORD = "[._-](dist|example|sample|template)"
 _CONFIGURATION = r"(.*/)?(config|resources)/(application|default|production|config|settings)\.(ya?ml|json|properties)"
 
 
+def find_key_lengths(project: Project) -> dict[str, int]:
+    """Return the minimum length of each variable whose length the project's code checks."""
+    return {name: int(length) for name, length in _LONG_KEY.findall(project.code)}
+
+
 def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_connected: bool = False) -> None:
     """Fill in the variables. With ``is_connected``, the plan already leads the program to its database and cache.
 
@@ -53,8 +58,8 @@ def plan_settings(project: Project, plan: Plan, needs: Mapping[str, Need], is_co
     connect_urls(project, plan, needs)
     _set_port_and_mode(project, plan, needs)
     unset_names = connect_variables(plan, needs, examples)
-    for name, length in _LONG_KEY.findall(project.code):
-        if name in plan.secrets and int(length) > _GENERATED_LENGTH:
+    for name, length in find_key_lengths(project).items():
+        if name in plan.secrets and length > _GENERATED_LENGTH:
             plan.secrets.remove(name)
             plan.environment[name] = f"@@{name}@@"
             plan.to_do.append(f"Before the first apply: holdfast secret set {name} ({length} characters or more)")

@@ -9,7 +9,9 @@ from holdfast.features.init.planning.first_file import add_stamp
 from holdfast.features.init.project.folder import IMAGE_FILE, Plan, Project
 from holdfast.features.init.project.processes import DEFAULT_PORT, follow_scripts, guess_port, read_procfile
 from holdfast.features.init.project.program import plan_program
+from holdfast.features.init.project.settings import find_key_lengths
 
+_KEY_PLACEHOLDER = "only-for-the-build-"
 _LOOPBACK = re.compile(r"""(\.listen|ListenAndServe)\([^)]{,80}['"](localhost|127\.0\.0\.1)[:'"]""")
 
 
@@ -105,4 +107,8 @@ def _list_placeholders(project: Project, plan: Plan) -> dict[str, str]:
     placeholders = dict.fromkeys(plan.secrets, "-")
     for name, text in references.items():
         placeholders[name] = next((value for end, value in values.items() if text.endswith(f"{end}@@")), "-")
+    # Settings that refuse a short key do so in a build too.
+    for name, length in find_key_lengths(project).items():
+        if placeholders.get(name) == "-":
+            placeholders[name] = (_KEY_PLACEHOLDER * length)[:length]
     return placeholders
