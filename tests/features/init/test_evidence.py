@@ -80,7 +80,7 @@ def test_the_way_a_variable_is_read_shows_the_need(tmp_path, file, code, need):
         ({"a.py": "os.getenv('PANEL_PASSWORD', 'changeme')", ".env.example": "A_B=1"}, "env", "for PANEL_PASSWORD."),
         ({"a.py": "os.getenv('ADMIN_TOKEN')", ".env.example": "A_B=1"}, "env", "for ADMIN_TOKEN."),
         ({"requirements.txt": "huey"}, "worker", "jobs of huey"),
-        ({"go.mod": "lib/pq", "shop.sql": "CREATE TABLE a ()"}, "before-release", "can load shop.sql"),
+        ({"go.mod": "lib/pq", "shop.sql": "CREATE TABLE a ()"}, "before-release", "app db` can run shop.sql"),
         ({"a.py": "os.getenv('COLOUR', 'red')", ".env": "COLOUR=blue"}, "env", "for COLOUR."),
         ({"a.py": "os.getenv('OWNER')", "README.md": "docker run -e OWNER=me"}, "env", "for OWNER."),
         ({"a.go": "viper.ReadInConfig()"}, "env", "read by a.go"),

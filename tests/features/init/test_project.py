@@ -52,6 +52,31 @@ def test_a_key_that_must_be_long_is_left_to_the_user_and_is_long_in_the_build_to
     assert (plan.secrets, len(key.removeprefix("SECRET_KEY="))) == ([], 50)
 
 
+PUBLIC_MEDIA = "urlpatterns += static(settings.MEDIA_URL, document_root=settings.MEDIA_ROOT)\n"
+
+
+@pytest.mark.parametrize(
+    ("urls", "is_served"),
+    [
+        (PUBLIC_MEDIA, True),
+        ('re_path(r"^media/(?P<path>.*)$", login_required(serve), {"document_root": settings.MEDIA_ROOT})', False),
+        ("static(settings.MEDIA_URL, view=login_required(serve), document_root=settings.MEDIA_ROOT)", False),
+        (f'path("media/<path:name>", views.download)\n{PUBLIC_MEDIA}', False),
+    ],
+)
+def test_uploads_that_django_guards_do_not_become_public(tmp_path, urls, is_served):
+    overlay = make_plan(tmp_path, DJANGO | {"shop/urls.py": urls}).new_files["holdfast_settings.py"]
+    assert ("django.views.static" in overlay) == is_served
+
+
+@pytest.mark.parametrize("answers", [{}, {"command": "gunicorn --bind :$PORT shop:create_app()"}])
+def test_a_flask_factory_gets_its_server(tmp_path, answers):
+    files = {"requirements.txt": "flask\n", "shop/__init__.py": "def create_app(config=None):\n    pass\n"}
+    plan = make_plan(tmp_path, files, **answers)
+    assert "shop:create_app()" in plan.app["command"]
+    assert "gunicorn" in plan.app["requirements"]
+
+
 def test_django_gets_an_overlay_and_placeholders_for_its_build(tmp_path: Path) -> None:
     plan = make_plan(tmp_path, DJANGO | {"shop/pay.py": "env('PAY_TOKEN'), env('DB_PORT')"}, env="PAY_TOKEN")
     assert plan.app["requirements"] == ["requirements.txt", "gunicorn", "whitenoise", "psycopg2-binary"]

@@ -29,6 +29,9 @@ from holdfast.features.init.project.variables import find_needs
 
 OVERLAY_MODULE = "holdfast_settings"
 _SETTINGS_MODULE = re.compile(r"""DJANGO_SETTINGS_MODULE['"]\]?\s*[,=]\s*['"]([\w.]+)['"]""")
+# Django's helper that serves uploads to everybody, but only with DEBUG.
+_STATIC_HELPER = re.compile(r"\bstatic\(\s*[\w.]*MEDIA_URL,\s*document_root\s*=\s*[\w.]*MEDIA_ROOT,?\s*\)")
+_MEDIA_ROUTE = re.compile(r"""\b(re_path|path|url)\(\s*[rf]{0,2}["'][^\n]{0,80}(MEDIA_URL|(?<![\w/-])media/)""")
 
 
 def find_django_script(project: Project) -> str:
@@ -67,7 +70,9 @@ def plan_django(project: Project, plan: Plan) -> None:
     plan.environment |= dict.fromkeys(sorted(needs.keys() & {"DEBUG", "DJANGO_DEBUG"}), "False")
     plan_settings(project, plan, needs, is_connected=True)
     has_uploads = _plan_folders(project, plan, toolchain, root, settings)
-    serves_uploads = has_uploads and "MEDIA_ROOT" in project.read_all(r"(.*/)?urls\.py")
+    # A route of the project's own may check who asks, and the overlay would answer before it.
+    other_routes, helper_count = _STATIC_HELPER.subn("", project.read_all(r"(.*/)?urls\.py"))
+    serves_uploads = has_uploads and helper_count > 0 and not _MEDIA_ROUTE.search(other_routes)
     if serves_uploads:
         plan.assumed.append("Anybody may download uploads below MEDIA_URL, as the project's urls.py allows.")
     is_spatial = "django.contrib.gis" in settings and database == POSTGRES

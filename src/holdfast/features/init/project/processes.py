@@ -164,8 +164,11 @@ def _find_migration(project: Project, plan: Plan, start: str) -> tuple[str, str]
     if files and not manual:
         return "", ""
     dumps = [name for name in project.find(r".*\.sql")[:20] if "create table" in project.read(name).lower()]
-    step = f"`holdfast app import` can load {dumps[0]}" if dumps else "the project has no SQL file with its tables"
-    plan.to_do.append(f"Unless --before-release makes all tables, the site needs a dump: {step}.")
+    # Not `app import`, which takes only the complete output of a dump tool.
+    step = (
+        f"`holdfast app db` can run {dumps[0]} from its input" if dumps else "the project has no SQL file with them"
+    )
+    plan.to_do.append(f"Unless --before-release makes all tables, create them yourself: {step}.")
     if manual:
         return "", f"Nothing seems to run {', '.join(manual[:3])}, which may create tables, or delete them."
     return "", f"No code seems to make tables: {step}."

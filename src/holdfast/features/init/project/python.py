@@ -52,6 +52,8 @@ _COMPILED_PACKAGES = {
 _COMMON_IMPORT = re.compile(r"(?m)^(?:import|from) (requests|httpx|numpy|pandas|openpyxl|pytz)\b")
 _NAMED_LOCALE = re.compile(r"""setlocale\([\w.]{1,30}, ?['"][a-z]{2}_""")
 _APPLICATION = re.compile(r"(?m)^(\w+)(?:: \w+)? = (?:\w+\.)?(Flask|FastAPI|Starlette|create_app)\(")
+# A factory that can be called without arguments.
+_FACTORY = re.compile(r"(?m)^def create_app\((\)|\w+(: [^=,)]{1,60})? ?=)")
 _APPLICATION_FILES = r"(\w+/)?(wsgi|asgi|app|application|main|server|run|__init__)\.py"
 
 
@@ -160,10 +162,16 @@ def _find_application(project: Project) -> tuple[str, str]:
     """Return the server that suits the project's application object, and that object as MODULE:NAME, or ""."""
     for name in (*project.find(_APPLICATION_FILES), *project.find(r"\w+\.py")):
         if match := _APPLICATION.search(project.read(name)):
-            module = name.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             is_asgi = bool(project.dependencies & {"fastapi", "starlette"})
-            return "uvicorn" if is_asgi else "gunicorn", f"{module}:{match[1]}"
+            return "uvicorn" if is_asgi else "gunicorn", f"{_name_module(name)}:{match[1]}"
+    for name in project.find(_APPLICATION_FILES) if "flask" in project.dependencies else ():
+        if _FACTORY.search(project.read(name)):
+            return "gunicorn", f"'{_name_module(name)}:create_app()'"
     return "", ""
+
+
+def _name_module(file: str) -> str:
+    return file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
 def is_python(project: Project) -> bool:
@@ -182,6 +190,7 @@ def plan_python(project: Project, plan: Plan) -> None:
     }
     plan.environment["FORWARDED_ALLOW_IPS"] = "*"
     if "flask" in project.dependencies and (application := application or _find_application(project)[1]):
-        plan.environment["FLASK_APP"] = application
-    toolchain = prepare_python(project, plan, "", [server] if server else [])
+        plan.environment["FLASK_APP"] = application.strip("'")
+    answered_servers = [name for name in commands if name in plan.answers.get("command", "").split()]
+    toolchain = prepare_python(project, plan, "", answered_servers or ([server] if server else []))
     plan_language(project, plan, toolchain, commands.get(server, ""))
