@@ -13,7 +13,7 @@ from holdfast.features.init.planning.first_file import add_stamp
 from holdfast.features.init.project.data_folders import find_data_folders, find_write, plan_single_instance
 from holdfast.features.init.project.folder import Plan, Project
 from holdfast.features.init.project.processes import plan_migration, plan_procfile, read_procfile
-from holdfast.features.init.project.python import find_requirements, prepare_python
+from holdfast.features.init.project.python import find_requirements, module_name, prepare_python
 from holdfast.features.init.project.settings import plan_settings
 from holdfast.features.init.project.stores import (
     MARIADB,
@@ -109,7 +109,7 @@ def _find_settings(project: Project, root: str, wsgi_file: str) -> tuple[str, st
     """Return the name of the production settings module, and the combined source of it and its base modules."""
     match = _SETTINGS_MODULE.search(project.read(wsgi_file) + project.read(f"{root}manage.py"))
     modules = [match[1]] if match else []
-    modules += [_module_name(name, root) for name in project.find(rf"{re.escape(root)}\w+/settings(/__init__)?\.py")]
+    modules += [module_name(name, root) for name in project.find(rf"{re.escape(root)}\w+/settings(/__init__)?\.py")]
     if not modules:
         raise KnownError(f"{root}manage.py does not name its settings: set DJANGO_SETTINGS_MODULE there")
     path = root + modules[0].replace(".", "/")
@@ -120,11 +120,7 @@ def _find_settings(project: Project, root: str, wsgi_file: str) -> tuple[str, st
     base_files = project.find(rf"{re.escape(path)}/(base|common)\.py") if is_empty else []
     own_file = next(iter(production_files or base_files), f"{path}.py")
     text = project.read(own_file) + "\n" + project.read_all(rf"{package}/(__init__|base|common|settings)\.py")
-    return _module_name(own_file, root), re.sub(r"(?m)^[ \t]*#.*", "", text)
-
-
-def _module_name(file: str, root: str) -> str:
-    return file.removeprefix(root).removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    return module_name(own_file, root), re.sub(r"(?m)^[ \t]*#.*", "", text)
 
 
 def _manage_command(root: str) -> str:
@@ -135,12 +131,12 @@ def _manage_command(root: str) -> str:
 def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, settings: str) -> None:
     # A wsgi.py that assigns the settings module, instead of setting a default, would bypass the overlay.
     is_usable = wsgi_file and not re.search(r"""DJANGO_SETTINGS_MODULE['"]\] *=""", project.read(wsgi_file))
-    application = _module_name(wsgi_file, root) if is_usable else "django.core.wsgi:get_wsgi_application()"
+    application = module_name(wsgi_file, root) if is_usable else "django.core.wsgi:get_wsgi_application()"
     directory = f" --chdir {root.rstrip('/')}" if root else ""
     plan.app["command"] = f"gunicorn --workers 2 --threads 4{directory} {shlex.quote(application)}"
     plan.app["before_release"] = f"{_manage_command(root)} migrate --noinput"
     if files := project.find(rf"{re.escape(root)}\w+/celery(_app)?\.py"):
-        celery = f"celery{directory.replace('--chdir', '--workdir')} --app {_module_name(files[0], root)}"
+        celery = f"celery{directory.replace('--chdir', '--workdir')} --app {module_name(files[0], root)}"
         plan.app["workers"] = {"celery": {"command": f"{celery} worker --concurrency 2"}}
         if re.search("(?i)beat_schedule|celery_beat", project.code):
             beat = f"{celery} beat --schedule /var/lib/app/celery-beat"

@@ -163,15 +163,16 @@ def _find_application(project: Project) -> tuple[str, str]:
     for name in (*project.find(_APPLICATION_FILES), *project.find(r"\w+\.py")):
         if match := _APPLICATION.search(project.read(name)):
             is_asgi = bool(project.dependencies & {"fastapi", "starlette"})
-            return "uvicorn" if is_asgi else "gunicorn", f"{_name_module(name)}:{match[1]}"
+            return "uvicorn" if is_asgi else "gunicorn", f"{module_name(name)}:{match[1]}"
     for name in project.find(_APPLICATION_FILES) if "flask" in project.dependencies else ():
         if _FACTORY.search(project.read(name)):
-            return "gunicorn", f"'{_name_module(name)}:create_app()'"
+            return "gunicorn", f"'{module_name(name)}:create_app()'"
     return "", ""
 
 
-def _name_module(file: str) -> str:
-    return file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+def module_name(file: str, root: str = "") -> str:
+    """Return the name by which a program in the folder ``root`` imports a file."""
+    return file.removeprefix(root).removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
 def is_python(project: Project) -> bool:
