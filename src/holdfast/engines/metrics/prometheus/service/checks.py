@@ -45,9 +45,19 @@ class Checker:
             self._failing[check] = since_s, count + 1
             # The query may hold a key, and the problem is sent to chat services.
             url, age_s = check.url.partition("?")[0], now_s - since_s
-            statuses = (str(status),) if status else ()
-            problem = Problem(Harm.CHECK, url, reason, age_s, age_s >= LASTING_S, count + 1, 0, statuses, (), url)
-            problems += [(check.application, problem)] if count else []
+            # A single failure is no problem yet.
+            if count:
+                problem = Problem(
+                    Harm.CHECK,
+                    url,
+                    reason,
+                    age_s,
+                    is_lasting=age_s >= LASTING_S,
+                    count=count + 1,
+                    statuses=(str(status),) if status else (),
+                    example_url=url,
+                )
+                problems.append((check.application, problem))
         return CheckResults(now_s, {name: tuple(group) for name, group in group_by_key(problems).items()})
 
 
