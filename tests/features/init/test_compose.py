@@ -81,6 +81,7 @@ def test_a_makers_file_becomes_a_cluster_file_without_its_passwords(desk: Desk) 
     assert (search["image"], search["command"]) == ("registry.example.org/search:1.5", "--no-analytics")
     assert layers["database"]["extensions"] == ["vector"]
     assert "hunter" not in output
+    assert "set them again after `lab up`" in output
     for command in ("SEARCH_KEY --app wiki", "MASTER_KEY --app search", "SMTP_PASSWORD --app wiki"):
         assert f"holdfast secret set {command}" in output
     for place in ("wiki.cap_add", "wiki.ports (22)", "limits.cpus", "/etc/localtime", "proxy:", "debugger.profiles"):

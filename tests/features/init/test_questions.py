@@ -240,6 +240,15 @@ def test_the_planner_writes_no_sample_into_a_project(desk):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("servers", [(), ("10.0.0.2", "10.0.0.3", "10.0.0.4")])
+def test_a_lab_is_started_before_its_secrets_are_set(desk, servers):
+    _, output = init(desk, node("express"), *servers, "--env", "PAY_KEY")
+    before_the_secret, found, _ = output.partition("holdfast secret set PAY_KEY")
+    assert found
+    assert ("lab up before you set a secret" in before_the_secret) == (not servers)
+
+
+@pytest.mark.slow
 def test_an_image_gets_the_database_of_its_example_and_its_volume(desk):
     dockerfile = "FROM ruby:3.4\nARG HOME=/srv/desk\nWORKDIR ${HOME}\nCOPY . .\nVOLUME ${HOME}/storage\nEXPOSE 3000"
     examples = "DATABASE_URL=postgres://desk:hunter2@localhost/desk\nSMTP_PASSWORD=\n"

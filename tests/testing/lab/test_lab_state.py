@@ -77,7 +77,10 @@ def test_a_lab_cannot_join_production(production: Desk) -> None:
 def test_a_lab_does_not_get_secrets_that_were_set_before_it(desk: Desk) -> None:
     desk.monkeypatch.setattr("sys.stdin", io.StringIO("the live key"))
     succeed(desk, "secret set PAYMENT_KEY")
-    assert "not set for a lab" in desk.holdfast("lab", "up")[2]
+    refusal = desk.holdfast("lab", "up")[2]
+    assert "not set for a lab" in refusal
+    assert "secret remove NAME" in refusal
+    succeed(desk, "secret remove PAYMENT_KEY", "lab up")
 
 
 @pytest.mark.slow

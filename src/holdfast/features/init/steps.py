@@ -47,6 +47,7 @@ SAMPLE_FILES = {
 }
 # A lab is suggested only for a cluster with at most this many hosts.
 MAX_LAB_HOSTS = 6
+LAB_BEFORE_SECRETS = "Run sudo holdfast lab up before you set a secret: a lab refuses secrets that were set earlier."
 # Hidden files, documents, keys, dumps and Holdfast's own files. They do not make a folder a project.
 _NO_CODE = re.compile(
     r"(?i)(.*/)?(\..*|licen[cs]e|readme|design\.html|.*\.(md|txt|pdf|ya?ml|key|token|known_hosts|sql|gz|dump))"

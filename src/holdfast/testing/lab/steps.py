@@ -51,7 +51,11 @@ def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology |
     folder = state_folder(file)
     lab_state.refuse_real_state(folder)
     if not is_lab(file) and not lab_state.is_left_by_lab(folder) and Vault.beside(file).secret_names():
-        raise UsageError(f"{folder} holds secrets that were not set for a lab: {lab_state.LAB_COPY_HINT}")
+        raise UsageError(
+            f"{folder} holds secrets that were not set for a lab. If you meant them for one, remove them (holdfast "
+            "secret list, holdfast secret remove NAME), and set them again after lab up. If they are for real "
+            f"servers, {lab_state.LAB_COPY_HINT}"
+        )
     refuse_outside_services(file, design.spec)
     key_file = _key_file(file)
     if not key_file.exists():

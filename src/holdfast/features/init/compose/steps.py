@@ -41,7 +41,7 @@ from holdfast.features.init.project.processes import plan_migration
 from holdfast.features.init.project.settings import plan_settings, trust_edge
 from holdfast.features.init.project.stores import NONE, SQLITE, ask_database, find_drivers, plan_database
 from holdfast.features.init.project.variables import find_needs, is_store_variable
-from holdfast.features.init.steps import cluster_name, is_sound
+from holdfast.features.init.steps import LAB_BEFORE_SECRETS, cluster_name, is_sound
 from holdfast.state.vault import Vault
 
 
@@ -101,6 +101,10 @@ def translate_compose_files(
     say(f"wrote {file}, including the notes above. From now on, edit that file: the Compose file is not read again.")
     if not servers:
         say("The file uses lab addresses: list your servers under `hosts`, and set `vip` to an unused address.")
+        if translation.secret_values:
+            say("A lab refuses these secrets. To try one, `secret remove` them, and set them again after `lab up`.")
+        elif translation.secret_commands:
+            say(LAB_BEFORE_SECRETS)
     if EXAMPLE_DOMAIN in layers_text:
         say(f"Replace {EXAMPLE_DOMAIN} with your domain.")
     if not is_sound(file):

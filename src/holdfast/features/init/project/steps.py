@@ -34,7 +34,7 @@ from holdfast.features.init.project.languages import JAVA_MANIFEST, plan_go, pla
 from holdfast.features.init.project.node import is_static, list_unserved_frontends, plan_node, plan_static
 from holdfast.features.init.project.php import find_document_root, plan_laravel, plan_php, plan_wordpress
 from holdfast.features.init.project.python import PYTHON_MANIFEST, is_python, plan_python
-from holdfast.features.init.steps import check_generated_file, cluster_name, is_sound
+from holdfast.features.init.steps import LAB_BEFORE_SECRETS, check_generated_file, cluster_name, is_sound
 
 
 class ProjectKind(StrEnum):
@@ -195,6 +195,8 @@ def write_project_files(
     layers = complete_layers(plan.list_layers(project), servers, destination.offsite)
     if "backup" in layers and destination.servers and not destination.offsite:
         plan.to_do.append("Backups stay on the servers. Add off-site storage: see docs/how-to/backups.md.")
+    if not destination.servers and any("secret set" in sentence for sentence in plan.to_do):
+        plan.to_do.insert(0, LAB_BEFORE_SECRETS)
     text = first_file(cluster_name(file), servers, layers=format_layers(layers), edge_options=edge_options)
     check_generated_file(text)
     new_names = _choose_new_files(project, plan.new_files)
