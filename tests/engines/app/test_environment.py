@@ -117,6 +117,15 @@ def test_an_address_that_the_edge_does_not_use_is_reported(entry: str) -> None:
 
 
 @pytest.mark.slow
+def test_a_declared_secret_is_not_taken_for_a_misspelling(desk: Desk) -> None:
+    Path("cluster.yaml").write_text(text_of("DB_PASS: '@@DB_PASS@@'", "source: examples/shop, command: serve"))
+    findings = desk.holdfast("check")[1]
+    assert "the secret DB_PASS has not been set" in findings
+    assert "holdfast secret set DB_PASS" in findings
+    assert "did you mean" not in findings
+
+
+@pytest.mark.slow
 def test_an_unknown_reference_is_refused_until_the_secret_is_set(desk: Desk) -> None:
     Path("cluster.yaml").write_text(text_of("LOGIN: '@@DB_PASWORD@@'", "source: examples/shop, command: serve"))
     code, findings, _ = desk.holdfast("check")

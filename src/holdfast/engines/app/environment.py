@@ -74,9 +74,16 @@ def check_references(context: Context) -> Iterator[Problem]:
         yield Problem(("layers", layer.name), message, "give the service another name")
     for variable, text in AppOptions.of(layer).environment.items():
         for name in sorted(set(REFERENCE.findall(text)) - known_variables.keys()):
-            message = f"{variable} refers to {name}, which is neither a secret nor a variable that Holdfast provides"
-            choices = suggest_spelling(name, known_variables) or f"available: {', '.join(sorted(known_variables))}."
-            hint = f"{choices} To set it as a secret: holdfast secret set {name} --app {layer.name}"
+            hint = f"holdfast secret set {name} --app {layer.name}"
+            if name == variable:
+                # This is how a file declares a secret that it needs, so the name is not misspelt.
+                message = f"the secret {name} has not been set"
+            else:
+                message = (
+                    f"{variable} refers to {name}, which is neither a secret nor a variable that Holdfast provides"
+                )
+                available = f"available: {', '.join(sorted(known_variables))}."
+                hint = f"{suggest_spelling(name, known_variables) or available} To set it as a secret: {hint}"
             yield Problem(("layers", layer.name, "environment", variable), message, hint)
 
 
