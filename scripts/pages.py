@@ -107,7 +107,7 @@ def cli_page() -> str:
         for section, effect in SERVERS.items()
         for text in (f"## {section}\n\n{effect.capitalize()}.\n", *map(_section, _verbs_in(section)))
     ]
-    common = ["## Common options", "", _wrapped(_file_option()), "", *map(_item, _common_rows())]
+    common = ["## Common options", "", _wrapped(_file_option()), "", *map(_item, _listed_rows().values())]
     head = ["# The command line", "", FRESH, "", _wrapped(text), ""]
     return "\n".join([*head, *_exit_codes(), "", *common, "", *sections, *_aliases(), ""])
 
@@ -137,6 +137,20 @@ def _common_rows() -> tuple[str, ...]:
     return tuple(row for row, count in Counter(map(_row, options)).most_common() if row and count >= COMMON)
 
 
+def _listed_rows() -> dict[str, str]:
+    """Return the most frequent common row of each option, by its name. The others differ in their default."""
+    rows: dict[str, str] = {}
+    for row in _common_rows():
+        rows.setdefault(row.partition(": ")[0], row)
+    return rows
+
+
+def _mention(option: Parameter) -> str:
+    """Return the name of a common option, with its default if that is not the listed one."""
+    is_listed = _row(option) in _listed_rows().values()
+    return f"`{option.opts[0]}`" if is_listed else f"`{option.opts[0]}` (default `{option.default}`)"
+
+
 def _file_option() -> str:
     without = (f"`{words}`" for words, command in verbs().items() if not _takes(command, "--file"))
     return f"All commands take `--file`, except {', '.join(without)}. The others are named where they apply."
@@ -154,8 +168,8 @@ def _section(words: str) -> str:
     command = verbs()[words]
     rows = (row for each in command.params if (row := _row(each)) and row not in _common_rows())
     own = [_item(_unless_explained(row, words)) for row in rows]
-    shared = [each.opts[0] for each in command.params if _row(each) in _common_rows() and "--file" not in each.opts]
-    also = [f"- {', '.join(f'`{option}`' for option in shared)}"] if shared else []
+    shared = [each for each in command.params if _row(each) in _common_rows() and "--file" not in each.opts]
+    also = [f"- {', '.join(map(_mention, shared))}"] if shared else []
     blocks = (f"### holdfast {words}", *_description(words), "\n".join(own + also))
     return "\n\n".join(filter(None, blocks)) + "\n"
 
