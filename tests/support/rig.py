@@ -120,7 +120,7 @@ class Rig:
         self.run("install", "-d", "-o", user, *folders)
         as_user = ("setpriv", f"--reuid={user}", f"--regid={user}", "--init-groups")
         self.run(*as_user, *shlex.split(settings.get("ExecStartPre", "true")))
-        to_journal = ("systemd-cat", f"--identifier={settings['SyslogIdentifier']}")
+        to_journal = ("systemd-cat", f"--identifier={settings.get('SyslogIdentifier', unit)}")
         self.start(unit, *as_user, *to_journal, *shlex.split(settings["ExecStart"]))
 
     def stop(self, name: str, how: int = signal.SIGTERM) -> None:

@@ -18,6 +18,7 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading, State, reading_of
 from holdfast.core.contract.warnings import Code
 from holdfast.engines.logs.syslogng.probes import probes
+from holdfast.engines.logs.victorialogs.service.upkeep import parse_timestamp
 from holdfast.host.waiting import holds_within
 from tests.support.exports import exporting_design, exporting_rig, request_json, start_gateway
 from tests.support.rig import CACHE, Rig
@@ -50,6 +51,20 @@ class Create(BaseHTTPRequestHandler):
         self.send_response(201 if is_open else 400)
         self.end_headers()
 HTTPServer(("127.0.0.1", 9200), Create).serve_forever()
+"""
+INTAKE = """
+import gzip, ssl
+from http.server import BaseHTTPRequestHandler, HTTPServer
+class Intake(BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open("/far/lines", "ab") as file:
+            file.write(gzip.decompress(self.rfile.read(int(self.headers["Content-Length"]))) + b"\\n")
+        self.send_response(204)
+        self.end_headers()
+server, tls = HTTPServer(("", 9429), Intake), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+tls.load_cert_chain("/far/host.pem")
+server.socket = tls.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
 """
 SYSLOG = """@version: 4.8
 options { keep-hostname(yes); };
@@ -252,3 +267,23 @@ def test_a_syslog_server_gets_what_was_written_before_it_started(rig: Rig) -> No
     lines = [f"a {'nginx.service' if text.startswith('GET') else 'trial'} {text}" for text in messages]
     assert sorted(rig.run("grep", "-a", "trace", "/far/lines").stdout.splitlines()) == sorted(lines)
     assert holds_within(lambda: not warning_of(rig, "archive"), 30, 1)
+
+
+def test_lines_written_at_once_reach_the_log_server_with_times_in_their_order(rig: Rig) -> None:
+    rig.write("/far/lines", "")
+    rig.start("intake", "python3", "-c", INTAKE)
+    messages = write_lines(rig, "burst", 300)
+    rig.run("systemd-cat", stdin="x\n" * 3000)
+    messages += write_lines(rig, "burst after a flood", 1)
+    rig.start_unit("syslogng-a.service")
+
+    def stored() -> list[dict]:
+        return [json.loads(line) for line in rig.read("/far/lines").splitlines() if "burst" in line]
+
+    assert holds_within(lambda: len(stored()) == len(messages), 60, 1)
+    times = [json.loads(line)["_time"] for line in rig.read("/far/lines").splitlines()]
+    assert all(re.search(r":\d\d\.\d{9}[+-]", at) for at in times)
+    assert all(abs(parse_timestamp(line["_time"]) - time.time()) < 600 for line in stored())
+    of_journal = sorted((line["_time"], line["_msg"]) for line in stored() if not line.get("file"))
+    assert [text for _, text in of_journal] == [text for text in messages if not text.startswith("GET")]
+    assert len({parse_timestamp(at) for at, _ in of_journal}) < 300, "the journal gave some of them the same time"

@@ -73,7 +73,7 @@ def test_new_lines_are_not_looked_up_and_unreadable_ones_block_nothing() -> None
 
 
 def test_a_line_is_recognised_in_the_form_in_which_it_is_stored() -> None:
-    sent = b"""{"_time": "2027-01-05T07:00:00.250000+01:00", "_msg": "", "level": 6, "pid": null,
+    sent = b"""{"_time": "2027-01-05T07:00:00.250000007+01:00", "_msg": "", "level": 6, "pid": null,
         "http": {"mode": "", "seconds": "0.010"}}"""
     stored = b"""{"_time": "2027-01-05T06:00:00.25Z", "_msg": "missing _msg field; see", "level": "6",
         "_stream": "{}", "http.seconds": "0.01"}"""

@@ -102,7 +102,7 @@ def source_of(line: dict[str, Any]) -> Source:
 
 
 def parse_timestamp(text: str) -> float:
-    """Convert one of the server's timestamps to Unix time."""
+    """Convert one of the server's timestamps to Unix time. Its nanoseconds, which only order lines, are dropped."""
     return datetime.fromisoformat(text).timestamp()
 
 
