@@ -20,8 +20,8 @@ FORMER_LAB = "former-lab"
 LAB_COPY_HINT = "a lab needs a folder of its own. Create one with holdfast lab copy FOLDER"
 # These commands only observe, so their runs do not count as changes to real servers.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
-# These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.
-_KEPT_FOLDERS = ("runs", "lists", FORMER_LAB)
+# These folders stay when a lab is removed: reports hold no secret and are never deployed.
+_KEPT_FOLDERS = ("runs", FORMER_LAB)
 
 
 def has_lab(folder: Path) -> bool:
