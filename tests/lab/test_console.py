@@ -123,6 +123,29 @@ def test_the_first_screen_says_why_orders_fail(shop, tunnel, owner, tmp_path):
     owner.wait_for("#headline", "Customers are served", 240)
 
 
+def test_a_traceback_is_one_entry_in_the_order_in_which_it_was_written(shop, tunnel, owner, tmp_path):
+    frames = [f'  File "till.py", line {number}' for number in range(40, 0, -1)]
+    trace = "\n".join(("Traceback (most recent call last):", *frames, "KeyError: 'card'"))
+    shop.inside("a", "systemd-run", "--unit=app-crash", "--description=crash", "printf", r"%s\n", trace)
+    owner.log_in(*tunnel)
+    owner.wait_for("#headline", "Customers are served", 120)
+
+    def is_found():
+        owner.go(f"logs?level=errors&words=app-crash&last={int(time.time()) % 1000 + 1000}")
+        time.sleep(2)
+        return "KeyError" in owner.text(".line.bad")
+
+    wait_until("the traceback", is_found, 30, 0)
+    assert "till.py" not in owner.text(".line.bad")
+    owner.browser.save_screenshot(tmp_path / "folded.png")
+    owner.browser.find_element(By.CSS_SELECTOR, ".line summary").click()
+    # The page is drawn again meanwhile.
+    time.sleep(6)
+    assert re.findall(r"Traceback.*|  File.*|KeyError.*", owner.text(".line.bad")) == trace.split("\n")
+    assert [line["text"] for line in shop.data("logs", "till.py", "--unit", "app-crash")["lines"]] == frames
+    assert owner.complaints() == []
+
+
 def test_the_tunnel_moves_on_when_its_host_dies(shop, tunnel, owner, tmp_path):
     owner.log_in(*tunnel)
     owner.wait_for("#headline", "Customers are served", 120)

@@ -13,7 +13,15 @@ from datetime import UTC, datetime, timedelta
 from holdfast.common.event import Event
 from holdfast.common.grouping import group_by_key
 from holdfast.core.cluster import Cluster
-from holdfast.core.contract.hooks.logs import ERROR_PATTERN, LEVELS, TRACE_PATTERN, WARNING_PATTERN, LogLine, LogQuery
+from holdfast.core.contract.hooks.logs import (
+    ERROR_PATTERN,
+    LEVELS,
+    TRACE_GAP,
+    TRACE_PATTERN,
+    WARNING_PATTERN,
+    LogLine,
+    LogQuery,
+)
 from holdfast.core.design.design import Design
 from holdfast.core.errors import RunError
 from holdfast.core.fleet import Fleet, run_on_hosts
@@ -25,8 +33,6 @@ POLL_INTERVAL_S = 1.0
 MAX_LINES_PER_POLL = 10_000
 # Lines may arrive late, so each poll of `follow_logs` searches this far back.
 REORDER_WINDOW = timedelta(seconds=15)
-# The lines of one stack trace are at most this far apart.
-TRACE_GAP = timedelta(seconds=0.2)
 # As in syslog, a lower level is more severe.
 ERROR_LEVEL, WARNING_LEVEL, INFO_LEVEL, DEBUG_LEVEL = map(LEVELS.index, ("error", "warning", "info", "debug"))
 

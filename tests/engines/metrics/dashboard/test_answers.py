@@ -4,6 +4,7 @@ import json
 import re
 import threading
 import time
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from urllib.parse import parse_qs
 
@@ -20,7 +21,7 @@ from holdfast.engines.metrics.dashboard.service.history import (
     find_leader_changes,
 )
 from holdfast.engines.metrics.dashboard.service.overview import overview
-from holdfast.engines.metrics.dashboard.service.searches import LINES_PER_PAGE, VARIABLE_SEGMENT, logs
+from holdfast.engines.metrics.dashboard.service.searches import ENTRIES_PER_PAGE, VARIABLE_SEGMENT, logs
 from holdfast.engines.metrics.dashboard.service.sources import Sources, SourceUnavailableError
 from tests.support.cluster_files import build_design, cluster_file
 
@@ -149,12 +150,40 @@ def test_only_a_known_application_goes_into_a_query(path):
         API_HANDLERS[path](MetricsServers({}), {"application": 'shop"}'})
 
 
-@pytest.mark.parametrize("count", [LINES_PER_PAGE, LINES_PER_PAGE + 1])
+def log_line(at_s, text, unit="app-shop.service"):
+    return {"_time": datetime.fromtimestamp(at_s, UTC).isoformat(), "host": "a", "unit": unit, "_msg": text}
+
+
+def log_page(oldest_first, order):
+    lines = [dict(line) for line in (oldest_first if order == "oldest" else reversed(oldest_first))]
+    return logs(SimpleNamespace(settings=SETTINGS, log_lines=lambda _: lines), {"order": order})
+
+
+@pytest.mark.parametrize("order", ["oldest", "newest"])
+def test_a_stack_trace_is_one_entry_that_reads_from_the_top(order):
+    trace = ["Traceback (most recent call last):", '  File "till.py", line 9', "    pay()", "KeyError: 'card'"]
+    lines = [log_line(1 + number / 100, text) for number, text in enumerate(trace)]
+    lines.insert(2, log_line(1.015, "  indented, but of another program", "nginx.service"))
+    lines.append(log_line(5, "  much later"))
+    texts = [entry["_msg"] for entry in log_page(lines, order)["entries"]]
+    expected = ["\n".join(trace), "  indented, but of another program", "  much later"]
+    assert texts == (expected if order == "oldest" else expected[::-1])
+
+
+@pytest.mark.parametrize("order", ["oldest", "newest"])
+def test_a_page_has_room_for_whole_stack_traces(order):
+    trace = ["error: no card", *["    at pay (till.js:9)"] * 5]
+    page = log_page([log_line(at_s, text) for at_s in range(ENTRIES_PER_PAGE + 1) for text in trace], order)
+    assert [entry["_msg"] for entry in page["entries"]] == ["\n".join(trace)] * ENTRIES_PER_PAGE
+    assert (page["count"], page["more"]) == (ENTRIES_PER_PAGE * len(trace), True)
+
+
+@pytest.mark.parametrize("count", [ENTRIES_PER_PAGE, ENTRIES_PER_PAGE + 1])
 def test_a_search_says_when_there_is_more_and_keeps_words_as_text(count):
-    queries = []
-    sources = SimpleNamespace(settings=SETTINGS, log_lines=lambda query: queries.append(query) or [{}] * count)
+    queries, lines = [], [log_line(at_s, "paid") for at_s in range(count)]
+    sources = SimpleNamespace(settings=SETTINGS, log_lines=lambda query: queries.append(query) or lines)
     answer = logs(sources, {"words": 'a.b "two words" |"'})
-    assert (len(answer["lines"]), answer["more"]) == (LINES_PER_PAGE, count > LINES_PER_PAGE)
+    assert (len(answer["entries"]), answer["more"]) == (ENTRIES_PER_PAGE, count > ENTRIES_PER_PAGE)
     patterns = map(json.loads, re.findall(r'\(_msg:~("(?:[^"\\]|\\.)*") or unit', queries[0]))
     assert list(patterns) == [r"(?i)a\.b", r"(?i)two\ words", r'(?i)\|"']
 

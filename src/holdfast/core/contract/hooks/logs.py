@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, ClassVar
 
 from holdfast.core.contract.kinds import Terms
@@ -38,6 +38,8 @@ TRACE_PATTERN = (
     r"|^[\w./*()-]+\(.*\)$|^(?:\w+\.)*[A-Z]\w*[a-z]\w*(?:$|: )|^\[\d+\] .{0,100}\b(?:DETAIL|HINT|CONTEXT|STATEMENT): "
     r"|^(?:DETAIL|HINT|LINE \d+): "
 )
+# The lines of one stack trace are at most this far apart.
+TRACE_GAP = timedelta(seconds=0.2)
 
 
 @dataclass(frozen=True, slots=True)

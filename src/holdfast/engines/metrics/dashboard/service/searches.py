@@ -5,14 +5,15 @@ import re
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.core.contract.hooks.logs import ERROR_PATTERN, TRACE_PATTERN, WARNING_PATTERN
+from holdfast.core.contract.hooks.logs import ERROR_PATTERN, TRACE_GAP, TRACE_PATTERN, WARNING_PATTERN
 from holdfast.core.contract.hooks.traffic import ABANDONED_AFTER_S, CHECK_AGENT, CLIENT_CLOSED
 
 from .parameters import QueryParameters, read_application, read_period
 from .sources import Sources
 
 LOG_FIELDS = ("_time", "host", "unit", "program", "severity", "_msg")
-LINES_PER_PAGE, MAX_PATHS = 200, 8
+# A line and the stack trace that follows it are one entry.
+ENTRIES_PER_PAGE, MAX_LINES_PER_PAGE, MAX_PATHS = 200, 2000, 8
 # A quoted phrase, or a word.
 TERM = re.compile(r'"([^"]+)"|(\S+)')
 # As `classify_request` has it.
@@ -23,14 +24,15 @@ FAILED_REQUEST = (
 IS_ERROR = f"(level:<=3 or {FAILED_REQUEST} or -file:=http _msg:~{json.dumps(ERROR_PATTERN)})"
 IS_WARNING = f"(level:<=4 or -file:=http _msg:~{json.dumps(WARNING_PATTERN)})"
 # Only of applications: many ordinary lines of other programs look like a part of a stack trace.
-IS_TRACE = f'unit:~"^app" _msg:~{json.dumps(TRACE_PATTERN)}'
+TRACED_UNITS = "^app"
+IS_TRACE = f'unit:~"{TRACED_UNITS}" _msg:~{json.dumps(TRACE_PATTERN)}'
 LEVELS = {"": "", "warnings": f"({IS_ERROR} or {IS_TRACE} or {IS_WARNING})", "errors": f"({IS_ERROR} or {IS_TRACE})"}
 # A segment of a path that identifies a record or a person, unlike the /v1 of an API.
 VARIABLE_SEGMENT = "/([^/v][^/]*|v[^/]+)?[0-9@%][^/]*"
 
 
 def logs(sources: Sources, parameters: QueryParameters) -> dict[str, Any]:
-    """Return a page of the log lines of a period, and whether there are more.
+    """Return a page of the log entries of a period, the number of their lines, and whether there are more.
 
     A line must contain all ``words`` and quoted phrases, in any case, and may be limited to a ``level``, a ``host``
     and an ``application``. The newest lines come first, unless ``order`` is "oldest". ``skip`` lines are left out.
@@ -45,13 +47,46 @@ def logs(sources: Sources, parameters: QueryParameters) -> dict[str, Any]:
     if name := read_application(parameters, sources.settings["applications"]):
         units = sources.settings["applications"][name]["units"]
         conditions.append(f"(http.application:={_quote(name)} or unit:~{_quote(units)})")
-    direction, skip = "" if parameters.get("order") == "oldest" else "desc", max(int(parameters.get("skip", 0)), 0)
+    is_oldest_first, skip = parameters.get("order") == "oldest", max(int(parameters.get("skip", 0)), 0)
     lines = sources.log_lines(
-        f"{' '.join(conditions)} | sort by (_time, host, _msg) {direction} offset {skip} limit {LINES_PER_PAGE + 1}"
+        f"{' '.join(conditions)} | sort by (_time, host, _msg) {'' if is_oldest_first else 'desc'}"
+        f" offset {skip} limit {MAX_LINES_PER_PAGE + 1}"
         f' | format if {IS_WARNING} "warning" as severity | format if {IS_ERROR} "error" as severity'
         f" | fields {', '.join(LOG_FIELDS)}"
     )
-    return {"from": begin_s, "to": end_s, "lines": lines[:LINES_PER_PAGE], "more": len(lines) > LINES_PER_PAGE}
+    count = _page_length(lines, is_oldest_first)
+    entries = _join_traces(lines[:count]) if is_oldest_first else _join_traces(lines[:count][::-1])[::-1]
+    return {"from": begin_s, "to": end_s, "entries": entries, "count": count, "more": len(lines) > count}
+
+
+def _page_length(lines: list[dict[str, Any]], is_oldest_first: bool) -> int:
+    """Return how many of the lines make a page that ends with a whole entry."""
+    heads = [index for index, line in enumerate(lines) if not _is_trace(line)]
+    if len(heads) <= ENTRIES_PER_PAGE:
+        return min(len(lines), MAX_LINES_PER_PAGE)
+    return heads[ENTRIES_PER_PAGE] if is_oldest_first else heads[ENTRIES_PER_PAGE - 1] + 1
+
+
+def _join_traces(oldest_first: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Append the lines of each stack trace to the line of their unit that precedes it."""
+    entries: list[dict[str, Any]] = []
+    latest: dict[tuple[str, str], tuple[dict[str, Any], datetime]] = {}
+    for line in oldest_first:
+        source, at = (line.get("host", ""), line.get("unit", "")), datetime.fromisoformat(line["_time"])
+        entry, previous_at = latest.get(source, (line, at))
+        if entry is line or at - previous_at > TRACE_GAP or not _is_trace(line):
+            entry = line
+            entries.append(entry)
+        else:
+            entry["_msg"] += f"\n{line['_msg']}"
+            if line.get("severity") == "error":
+                entry["severity"] = "error"
+        latest[source] = entry, at
+    return entries
+
+
+def _is_trace(line: dict[str, Any]) -> bool:
+    return bool(re.search(TRACED_UNITS, line.get("unit", "")) and re.search(TRACE_PATTERN, line["_msg"]))
 
 
 def paths(sources: Sources, parameters: QueryParameters) -> dict[str, Any]:
