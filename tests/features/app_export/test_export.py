@@ -57,12 +57,23 @@ def test_a_local_copy_is_packed_under_the_name_of_its_folder(tmp_path: Path, rea
         files.replace(tmp_path / name, name)
     (tmp_path / "brick/handle").hardlink_to(tmp_path / "brick/app+web+uploads/a")
     own = UploadFolder(Member("app", "a"), "own", lambda argv: ("env", f"STATE_DIRECTORY={tmp_path}/state", *argv))
-    local_copy = LocalCopy(f"{tmp_path}/brick/app+web+uploads", ("env",))
+    local_copy = LocalCopy(f"{tmp_path}/brick/app+web+uploads", ("env",), f"{tmp_path}/state/web/uploads")
     shared = replace(own, folder="web/uploads", is_shared=True, local_copy=local_copy)
     with tarfile.open(fileobj=BytesIO(subprocess.check_output(pack_command([shared, own], reads_local_copy)))) as tar:
         contents = {member.name: tar.extractfile(member).read() for member in tar if member.isfile()}
     source = b"brick/app+web+uploads/a" if reads_local_copy else b"state/web/uploads/a"
     assert contents == {"web/uploads/./a": source, "own/./b": b"state/own/b"}
+
+
+def test_a_local_copy_is_not_packed_while_the_application_still_has_its_own_folder(tmp_path: Path) -> None:
+    for name in ("state/uploads", "shared", "brick"):
+        (tmp_path / name).mkdir(parents=True)
+    own = UploadFolder(
+        Member("app", "a"), "uploads", lambda argv: ("env", f"STATE_DIRECTORY={tmp_path}/state", *argv)
+    )
+    folder = replace(own, is_shared=True, local_copy=LocalCopy(f"{tmp_path}/brick", ("env",), f"{tmp_path}/shared"))
+    done = subprocess.run(pack_command([folder], reads_local_copy=True), capture_output=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (2, b"", b"uploads is not shared yet\n")
 
 
 def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> None:

@@ -163,5 +163,5 @@ def test_a_failed_copy_is_reported(old: Path, live: Path) -> None:
 
 def test_a_local_copy_is_listed_only_while_it_is_current(old: Path, live: Path) -> None:
     for is_current, files in (("true", 200), ("false", 0)):
-        folder = replace(local_folder(live), local_copy=LocalCopy(str(old), (is_current,)))
+        folder = replace(local_folder(live), local_copy=LocalCopy(str(old), (is_current,), str(live)))
         assert asyncio.run(measure_folder(LocalWire(), folder)).file_count == files

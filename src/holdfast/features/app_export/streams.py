@@ -31,6 +31,10 @@ done < "$scratch/list"
 tar -cf - --hard-dereference --warning=no-file-changed --no-unquote --exclude=.released --exclude='.import-*' \\
     "${{copies[@]}}" --anchored --no-wildcards "${{live_files[@]}}" --directory="$PWD" "$@" || [ $? = 1 ]
 """
+# Arguments: FOLDER SHARED_PATH COMMAND… After an interrupted apply, the application may still use its unshared folder.
+_IF_SHARED_SCRIPT = """[ "$STATE_DIRECTORY/$0" -ef "$1" ] || { echo "$0 is not shared yet" >&2; exit 2; }
+shift; exec "$@"
+"""
 
 
 def pack_command(folders: Sequence[UploadFolder], reads_local_copy: bool = False) -> tuple[str, ...]:
@@ -39,11 +43,13 @@ def pack_command(folders: Sequence[UploadFolder], reads_local_copy: bool = False
     The files of a volume have the path and the owners that they have in the container. With ``reads_local_copy``,
     shared folders are read from the host's own disk, and the command fails unless that copy stays up to date.
     """
-    arguments, check_argv = list[str](), tuple[str, ...]()
+    arguments, conditions, check_argv = list[str](), list[str](), tuple[str, ...]()
     for folder in folders:
         directory = folder.directory
         if reads_local_copy and folder.local_copy:
             directory, check_argv = folder.local_copy.path, folder.local_copy.freshness_check
+            if not folder.directory:
+                conditions += ("sh", "-c", _IF_SHARED_SCRIPT, folder.folder, folder.local_copy.shared_path)
         if directory:
             host_path, archive_path = directory.removeprefix("/"), folder.folder.removeprefix("/")
             arguments += ("--directory=/", f"--transform=s,^{host_path}/,{archive_path}/,S", f"{host_path}/.")
@@ -56,8 +62,8 @@ def pack_command(folders: Sequence[UploadFolder], reads_local_copy: bool = False
     # Opening a shared database that another host uses could damage it.
     local_paths = (f"{folder.directory or folder.folder}/." for folder in folders if not folder.is_shared)
     program = module_source(sqlite_copies.__name__)
-    pack_argv = folders[0].wrap_command(("bash", "-c", _PACK_SCRIPT, program, *local_paths, "--", *arguments))
-    return (*check_argv, *pack_argv)
+    pack_argv = ("bash", "-c", _PACK_SCRIPT, program, *local_paths, "--", *arguments)
+    return (*check_argv, *folders[0].wrap_command((*conditions, *pack_argv)))
 
 
 def make_portable(dumps: Dumps, path: Path) -> DumpContents:

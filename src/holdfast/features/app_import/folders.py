@@ -40,7 +40,7 @@ def _locate_folder(design: Design, member: Member, name: str) -> UploadFolder:
         return folder
     terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
     copy_path = terms.path_in_local_copy(folder.directory or path)
-    local_copy = LocalCopy(copy_path, terms.check_copy_argv) if copy_path else None
+    local_copy = LocalCopy(copy_path, terms.check_copy_argv, path) if copy_path else None
     # A bulk load, the fast way to import many files, can write only to the top level of a shared folder. A volume
     # keeps its files in a subfolder, so it cannot use one.
     bulk_load = None if is_volume(name) else BulkLoad(terms.bulk_load, path)

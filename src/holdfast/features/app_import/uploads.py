@@ -122,10 +122,11 @@ class BulkLoad:
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """A copy of a shared folder on the host's own disk. ``freshness_check`` is its `check_copy_argv`."""
+    """A copy of the folder ``shared_path`` on the host's own disk. ``freshness_check`` is its `check_copy_argv`."""
 
     path: str
     freshness_check: tuple[str, ...]
+    shared_path: str
 
 
 @dataclass(frozen=True, slots=True)

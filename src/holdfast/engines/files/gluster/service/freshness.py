@@ -19,11 +19,13 @@ def run_while_current(argv: Sequence[str]) -> None:
     Raises HostError if the command fails, or unless the brick was current from the command's start to its end.
     """
     index_times = require_current()
+    if not all(index_times.values()):
+        raise HostError("not every server can tell when its brick was last healed")
     # The caller limits the time.
     commands.output(argv, FOREVER, stdin=None, stdout=None, stderr=None)
     # It is not enough that the brick is current again. It may have missed a change and been healed, and the command
     # may have read a file that was outdated or half healed.
-    if require_current() != index_times or not all(index_times.values()):
+    if require_current() != index_times:
         raise HostError("a brick may have missed a change while this server's brick was read")
 
 
