@@ -25,7 +25,7 @@ from holdfast.engines.files.gluster.build import BRICK_PROGRAM, PROGRAM
 from holdfast.engines.files.rsync.build import FOLDER as MIRROR_FOLDER
 from holdfast.engines.files.rsync.build import PORT as MIRROR_PORT
 from holdfast.engines.files.rsync.build import SERVER as MIRROR_SERVER
-from holdfast.engines.files.rsync.service.copying import GROUP, SPOOL
+from holdfast.engines.files.rsync.service.copying import GROUP, INCOMING, SPOOL
 from holdfast.features.app_export import steps as export_steps
 from holdfast.features.app_import.folders import find_upload_folders
 from holdfast.host.packing import SLOW_READ_NOTICE
@@ -265,6 +265,13 @@ def test_the_first_copy_to_a_second_site_is_loaded_and_not_sent_again(servers: S
     assert_right(checksums(standby, FOLDER), expected)
     mirror(standby)
     assert checksums(standby, FOLDER) == checksums(servers["b"], FOLDER)
+
+
+def test_the_first_copy_removes_what_an_interrupted_load_has_left(servers: Servers, standby: Server) -> None:
+    standby.shell(f"mkdir {FOLDER}/{INCOMING}; cd {FOLDER}/{INCOMING}; touch $(seq 20); chown -R app .")
+    assert mirror(standby) == set()
+    assert checksums(standby, FOLDER) == checksums(servers["b"], FOLDER)
+    assert standby.shell(f"find {MOUNT} -name {INCOMING}") == ""
 
 
 def test_the_first_copy_does_not_come_from_an_outdated_brick(servers: Servers, standby: Server) -> None:

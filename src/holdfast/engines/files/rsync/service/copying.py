@@ -206,7 +206,7 @@ def mirror_folders(
             allow_empty_source=is_first_copy,
         )
         # A bulk load gives all files to one owner, so it cannot fill a container's volume.
-        if is_first_copy and settings.bulk_load and name not in settings.first_ids and not _has_many_files(name):
+        if is_first_copy and settings.bulk_load and name not in settings.first_ids:
             seed_folder(transfer, owner, settings.bulk_load)
         try:
             if history := copy_folder(transfer, histories.pop(name, None)):
@@ -238,13 +238,18 @@ def rsync_as_owner(owner: int, first_id: int | None) -> tuple[str, ...]:
 
 
 def seed_folder(transfer: Transfer, owner: int, bulk_load: tuple[str, ...]) -> None:
-    """Add the source's files to a folder by a bulk load, if that is possible. Raises HostError, OSError.
+    """Add the source's files to a folder by a bulk load, if it is nearly empty. Raises HostError, OSError.
 
-    This only saves work for the full pass that must follow. It replaces and deletes nothing.
+    This only saves work for the full pass that must follow. It replaces and deletes none of the application's files.
     """
     spool, incoming = SPOOL / transfer.name, f"{transfer.target}{INCOMING}"
     as_owner = ("setpriv", f"--reuid={owner}", f"--regid={GROUP}", "--clear-groups")
+    remove_incoming = (*as_owner, "rm", "-rf", incoming)
     try:
+        # What an interrupted load has left would take the room that the files need.
+        _run_command(transfer, remove_incoming)
+        if _has_many_files(transfer.name):
+            return
         # rsync can enter the spool through its group, but the application cannot.
         files.make_folder(SPOOL, 0o750, 0, GROUP)
         files.make_folder(spool, 0o700, owner, GROUP)
@@ -253,7 +258,7 @@ def seed_folder(transfer: Transfer, owner: int, bulk_load: tuple[str, ...]) -> N
             entries = ("find", incoming, "-mindepth", "1", "-maxdepth", "1")
             move = ("mv", "--no-clobber", f"--target-directory={transfer.target}")
             _run_command(transfer, (*as_owner, *entries, "-exec", *move, "{}", "+"))
-            _run_command(transfer, (*as_owner, "rm", "-rf", incoming))
+            _run_command(transfer, remove_incoming)
     except (RsyncError, OSError) as error:
         print(f"the files of {transfer.name} are copied one by one, which is slower: {error}")
     finally:
