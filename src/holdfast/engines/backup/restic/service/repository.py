@@ -30,6 +30,8 @@ KEY, NAMED_KEY = "/etc/restic/key", "/etc/restic/{}.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # How long to wait for another host to initialise a new repository.
 INIT_TIMEOUT_S = 60
+# Opening a repository takes half a second of processor time and 60 MB. Too many at once would exceed the timeout.
+MAX_PARALLEL_QUERIES = 6
 # restic's exit codes for a missing repository, a locked repository, and a backup that could not read some files.
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 # The tag of a backup that saves the current files just before a restore replaces them.
@@ -395,5 +397,5 @@ def list_repositories(repositories: Sequence[Repository]) -> list[Listing]:
         except HostError as error:
             return Listing(repository, error=str(error))
 
-    with ThreadPoolExecutor(max(len(repositories), 1)) as pool:
+    with ThreadPoolExecutor(MAX_PARALLEL_QUERIES) as pool:
         return list(pool.map(listing, repositories))

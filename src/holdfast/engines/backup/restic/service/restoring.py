@@ -19,7 +19,7 @@ from holdfast.host.waiting import polls
 
 from .backups import back_up, no_symlinks_wrapper, snapshots_differ, start_upkeep
 from .placing import NoSpaceError, is_empty, list_differences, restore_via_staging
-from .progress import ROOT, interrupted_folders, read_progress, set_restore_status, update_progress
+from .progress import ROOT, has_complete_files, interrupted_folders, read_progress, set_restore_status, update_progress
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
 from .repository import (
     SHORT_LOCK_WAIT,
@@ -69,7 +69,9 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         message = f"the files of {name} were restored from the backup of {backup_time} on {choice.repository.label}"
         print(message, *notes, sep="; ")
     set_restore_status(name)
-    start_upkeep()
+    # A round holds the lock that the next application needs, while it waits for hosts that apply has not reached yet.
+    if all(map(has_complete_files, read_settings().applications)):
+        start_upkeep()
 
 
 def find_newest_backup(name: str, may_be_empty: bool) -> BackupChoice | None:
