@@ -62,6 +62,10 @@ def test_a_query_in_the_words_of_the_server(query: LogQuery, expected: str) -> N
     assert to_logsql(query) == expected
 
 
+def test_a_pattern_is_not_tried_on_requests() -> None:
+    assert to_logsql(LogQuery(pattern="^ERROR")) == '-file:=http _msg:~"^ERROR"'
+
+
 def test_an_answer_is_read_to_the_microsecond() -> None:
     answer = """\
 {"_time":"2026-12-18T14:03:00.123456789Z","_stream":"{}","_msg":"two\\nlines","host":"a","unit":"app.service","level":"3"}

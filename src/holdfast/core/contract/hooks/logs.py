@@ -47,7 +47,7 @@ class LogQuery:
     """A query for the newest ``limit`` lines that meet all conditions. An empty condition matches every line.
 
     - ``words``: the line must contain all of these words.
-    - ``pattern``: a regular expression that the line must match.
+    - ``pattern``: a regular expression that the line must match. It selects no line of the access log.
     - ``units``: one of these systemd units must have written the line.
     - ``level``: the least severe level to include.
     - ``since`` and ``until``: the range of time, as timezone-aware values.

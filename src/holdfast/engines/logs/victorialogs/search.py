@@ -41,7 +41,8 @@ def _conditions(query: LogQuery) -> Iterator[str]:
     if query.level < LEAST_SEVERE_LEVEL:
         yield f"level:<={query.level}"
     if query.pattern:
-        yield f"_msg:~{json.dumps(query.pattern)}"
+        # Most lines are requests, and a regular expression has to read each line.
+        yield f"-file:=http _msg:~{json.dumps(query.pattern)}"
     for word in query.words:
         # Match the common capitalisations through the index. A case-insensitive search would read every line.
         spellings = list(dict.fromkeys((word, word.capitalize(), word.upper()))) if word.islower() else [word]
