@@ -309,6 +309,9 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
+    if transfer.allow_empty_source:
+        changes = transfer.write(*FULL_PASS_OPTIONS).changes
+        return changes.updated if changes else None
     # Before deleting files, we must check that the source is not empty. Most passes have nothing to delete, so rsync
     # first runs with deletions disabled. Only a nonzero exit code, which may mean that deletions were skipped, leads
     # to the check and to a second run.
