@@ -31,7 +31,7 @@ done < "$scratch/list"
 tar -cf - --hard-dereference --warning=no-file-changed --no-unquote --exclude=.released --exclude='.import-*' \\
     "${{copies[@]}}" --anchored --no-wildcards "${{live_files[@]}}" --directory="$PWD" "$@" || [ $? = 1 ]
 """
-# Arguments: FOLDER SHARED_PATH COMMAND… After an interrupted apply, the application may still use its unshared folder.
+# Arguments: FOLDER SHARED_PATH COMMAND… After an interrupted apply, the application may still use its own folder.
 _IF_SHARED_SCRIPT = """[ "$STATE_DIRECTORY/$0" -ef "$1" ] || { echo "$0 is not shared yet" >&2; exit 2; }
 shift; exec "$@"
 """

@@ -19,7 +19,14 @@ from holdfast.host.waiting import polls
 
 from .backups import back_up, no_symlinks_wrapper, snapshots_differ, start_upkeep
 from .placing import NoSpaceError, is_empty, list_differences, restore_via_staging
-from .progress import ROOT, has_complete_files, interrupted_folders, read_progress, set_restore_status, update_progress
+from .progress import (
+    ROOT,
+    has_complete_files,
+    interrupted_folders,
+    read_progress,
+    set_restore_status,
+    update_progress,
+)
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
 from .repository import (
     SHORT_LOCK_WAIT,
