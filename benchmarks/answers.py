@@ -56,10 +56,8 @@ def console(folder: Path) -> Iterator[Fetch]:
         try:
             assert tunnel.stderr
             told = tunnel.stderr.readline() + tunnel.stderr.readline()
-            (url,), ((user, password),) = (
-                re.findall(r"http://\S+", told),
-                re.findall(r"user (\S+), password (\S+)", told),
-            )
+            url = re.findall(r"http://\S+", told)[0]
+            user, password = re.findall(r"user (\S+), password (\S+)", told)[0]
             browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
             browser.open(url, urlencode({"user": user, "password": password}).encode()).close()
             yield lambda path: browser.open(f"{url}api/{path}").read()

@@ -157,7 +157,7 @@ def report(now: Figures, twelve: float, nine: float) -> str:
         "cores at rest, all hosts together": sum(now.cores.values()),
         "with twelve applications": twelve,
         "with nine hosts, the data on three": nine,
-        # The benchmark of answers publishes the other times.
+        # `benchmarks.answers` publishes the times of `status` and `plan`.
         **{f"{what} (s)": took_s for what, took_s in now.commands_s.items() if what not in ("`status`", "`plan`")},
     }
     return f"{METHOD}\n\n{page.table(('what', 'figure'), ((what, f'{each:.3g}') for what, each in figures.items()))}"

@@ -76,7 +76,8 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         message = f"the files of {name} were restored from the backup of {backup_time} on {choice.repository.label}"
         print(message, *notes, sep="; ")
     set_restore_status(name)
-    # A round holds the lock that the next application needs, while it waits for hosts that apply has not reached yet.
+    # Start backups only after the last new application. They hold `host_lock` while they wait for repositories on
+    # hosts that `apply` has not reached yet, and this step needs that lock for the next application.
     if all(map(has_complete_files, read_settings().applications)):
         start_upkeep()
 

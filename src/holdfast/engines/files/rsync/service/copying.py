@@ -310,6 +310,7 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
     if transfer.allow_empty_source:
+        # An empty source needs no check, so one run may delete too.
         changes = transfer.write(*FULL_PASS_OPTIONS).changes
         return changes.updated if changes else None
     # Before deleting files, we must check that the source is not empty. Most passes have nothing to delete, so rsync
