@@ -115,18 +115,22 @@ def busy_application(server: Server) -> Iterator[None]:
 
 
 @contextmanager
-def outdated_brick(servers: Servers) -> Iterator[None]:
-    """Have the brick of a in service, although it has missed a change and a deletion."""
+def outdated_brick(servers: Servers, missed: str = "echo missed > old/1/1; rm old/1/2") -> Iterator[None]:
+    """Have the brick of a in service, although it has missed the changes of a script."""
     servers["b"].shell("gluster volume heal uploads disable")
     try:
         servers["a"].stop_brick()
-        as_application(servers["b"], "echo missed > old/1/1; rm old/1/2")
+        as_application(servers["b"], missed)
         servers["a"].start_glusterd()
         wait_until("the brick", lambda: servers["a"].shell("pidof glusterfsd || true"), WAIT_S)
         yield
     finally:
-        enable = ("gluster", "volume", "heal", "uploads", "enable")
-        wait_until("self-heal", lambda: not servers["b"].run(*enable, check=False).returncode, WAIT_S, 1)
+        resume_healing(servers)
+
+
+def resume_healing(servers: Servers) -> None:
+    enable = ("gluster", "volume", "heal", "uploads", "enable")
+    wait_until("self-heal", lambda: not servers["b"].run(*enable, check=False).returncode, WAIT_S, 1)
     wait_until_current(servers["a"])
 
 
@@ -219,6 +223,37 @@ def test_a_scrub_heals_each_brick_while_files_change(servers: Servers) -> None:
     copies = [checksums(servers[host], f"{BRICK}/app") for host in "abc"]
     assert copies == 3 * [checksums(servers["b"], FOLDER)]
     assert_right(copies[0], expected)
+
+
+def test_a_scrub_gives_no_gfid_of_its_own_to_a_directory_that_a_brick_is_creating(servers: Servers) -> None:
+    """A directory without a gfid on b's disk imitates the moment in which b's brick process creates it."""
+    servers["a"].shell("gluster volume heal uploads disable")
+    try:
+        servers["b"].stop_brick()
+        as_application(servers["a"], "mkdir -p new/deep; echo new > new/deep/file")
+        servers["b"].start_glusterd()
+        wait_until("the brick", lambda: servers["b"].shell("pidof glusterfsd || true"), WAIT_S)
+        servers["b"].shell(f"mkdir {BRICK}/app/new")
+        servers["a"].python("""from holdfast.engines.files.gluster.service.scrubbing import *
+from holdfast.engines.files.gluster.service.scrubbing import _mount_all
+assert holds_within(lambda: all(read_brick_reachability().values()), 60, 1)
+with _mount_all() as mounts:
+    comparison.find_differences(mounts, list(select_suspects(mounts, list_all_paths(mounts))))""")
+        gfids = {os.getxattr(f"{servers[host].root}{BRICK}/app/new", "trusted.gfid") for host in "abc"}
+    finally:
+        resume_healing(servers)
+    assert len(gfids) == 1
+    assert checksums(servers["b"], f"{BRICK}/app/new") == {"deep/file": checksum(b"new\n")}
+
+
+def test_a_returning_brick_shows_no_old_permissions_before_its_heal(servers: Servers) -> None:
+    """It has missed one change while it was away, and lost the other one."""
+    as_application(servers["b"], "chmod 700 old/1; chmod 600 old/1/1")
+    servers["a"].shell(f"cd {BRICK}/app/old; chmod 755 1; chmod 644 1/1; chown -h root 1/1 link")
+    with outdated_brick(servers, "chmod 710 old/2; chmod 640 old/2/1"):
+        for root in (BRICK, MOUNT):
+            modes = servers["a"].shell(f"cd {root}/app/old; stat --format=%a:%U 1 1/1 2 2/1 link")
+            assert modes.split() == ["700:app", "600:app", "710:app", "640:app", "777:app"]
 
 
 def mirror(standby: Server, before_times: str = "true") -> set[str]:

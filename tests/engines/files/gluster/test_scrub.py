@@ -21,6 +21,7 @@ from holdfast.engines.files.gluster.service.comparison import (
     find_outvoted_bricks,
     list_children,
 )
+from holdfast.engines.files.gluster.service.listings import Listings
 from holdfast.engines.files.gluster.service.witness import WitnessReply
 from holdfast.host import disks, quarantine
 
@@ -37,7 +38,7 @@ def mounts(tmp_path: Path) -> Mounts:
 
 
 def differing(mounts: Mounts) -> list[str]:
-    return sorted(map(str, find_differences(mounts, list_children(mounts, Path()))))
+    return sorted(map(str, find_differences(mounts, list_children(mounts, Listings(), Path()))))
 
 
 def scrub_all(mounts: Mounts) -> tuple[list[str], list[str]]:

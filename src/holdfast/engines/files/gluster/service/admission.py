@@ -25,7 +25,7 @@ from .entries import Entry, last_served_at, locate_entry, read_entry, skip_if_go
 from .facts import HELD_BACK_FILE, STATE_FOLDER, read_settings
 from .healing import HEAL_INDEX, MARK_PREFIX, PendingCounters, mark_of
 from .preserving import copy_to_quarantine
-from .staleness import choose_sources
+from .staleness import choose_sources, find_missed_metadata
 from .volume import brick_hosts, has_volume_id, is_serving
 from .witness import WitnessReply, WitnessRequest, ask_other_servers, ask_witness
 
@@ -119,12 +119,14 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
     may_be_booting = time.monotonic() < grace_deadline and not any(peer.is_serving for peer in listings)
     if errors and (not listings or may_be_booting):
         raise HostError("; ".join(f"{host} does not answer ({reason})" for host, reason in sorted(errors.items())))
-    stale_entries = []
+    stale_entries, missed_metadata = [], []
     for gfid in {gfid for entries in listings.values() for gfid in entries}:
         local_entry = read_entry(brick, locate_entry(brick, gfid))
         peer_entries = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
         if sources := choose_sources(local_entry, peer_entries):
             stale_entries.append(StaleEntry(local_entry, peer_entries, sources))
+        if newer_entry := find_missed_metadata(local_entry, peer_entries):
+            missed_metadata.append(newer_entry)
     replaced_paths = _replaced_paths(brick, stale_entries)
     if not copy_to_quarantine(brick, {read_settings().local_host: (brick, replaced_paths)}):
         # The local versions could not be saved, so replace only those that an application has changed since.
@@ -136,6 +138,9 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
         _remove_from_heal_index(brick, folder)
     for entry in stale_entries:
         _request_heal(brick, entry)
+        missed_metadata += (entry.peer_entries[peer] for peer, mark in entry.sources.items() if mark.metadata)
+    for newer_entry in missed_metadata:
+        _adopt_permissions(brick, newer_entry)
     files.flush(brick)
     for host, (peer, _) in answers.items():
         marks = {entry.local_entry.gfid: entry.sources[peer] for entry in stale_entries if peer in entry.sources}
@@ -192,6 +197,19 @@ def _remove_from_heal_index(brick: Path, folder: Path) -> None:
     for path, _ in walk(folder):
         with skip_if_gone():
             (brick / HEAL_INDEX / handles.gfid_of(path)).unlink()
+
+
+def _adopt_permissions(brick: Path, newer_entry: Entry) -> None:
+    """Give the local entry the owner and mode of another brick's version, ahead of self-heal.
+
+    Clients ignore the marks for metadata when they choose a brick for `stat` (`afr_stat`). Until the heal, they would
+    show and enforce the old permissions.
+    """
+    path = locate_entry(brick, newer_entry.gfid)
+    mode, user, group = newer_entry.permissions()
+    os.lchown(path, user, group)
+    if not path.is_symlink():
+        path.chmod(stat.S_IMODE(mode))
 
 
 def _request_heal(brick: Path, entry: StaleEntry) -> None:

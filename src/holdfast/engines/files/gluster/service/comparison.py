@@ -12,11 +12,10 @@ import os
 import stat
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import lru_cache
 from itertools import islice
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from holdfast.host.waiting import FOREVER, polls
 from . import handles
 from .facts import INTERNAL_PREFIX
 from .healing import PendingCounters, is_marked, mark_of
+from .listings import Listings, is_gone
 from .preserving import copy_to_quarantine
 
 # Reading this attribute makes GlusterFS heal a file at once, even in split-brain.
@@ -67,6 +67,8 @@ class Version:
 
 # PRESENT stands for an entry that is not examined further: a special file, or an entry that another brick lacks.
 MISSING, PRESENT = Version("missing"), Version("present")
+# An entry that some brick has listed without a gfid. The next comparison reads it.
+UNFINISHED = Version("unreadable", content="no gfid")
 # The versions of one path, keyed by GlusterFS's name for each brick.
 Versions = Mapping[str, Version]
 
@@ -187,7 +189,7 @@ def is_marked_by_gluster(mounts: Mounts, path: Path, versions: Versions) -> bool
     try:
         return not readable_roots or any(is_marked(root / marked_path, marks) for root in readable_roots)
     except OSError as error:
-        if _is_gone(error):
+        if is_gone(error):
             return True
         raise
 
@@ -248,11 +250,11 @@ def find_differences(mounts: Mounts, paths: Iterable[Path], descend: bool = True
 
 def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: bool) -> Iterator[tuple[Path, Versions]]:
     """Yield the differences. Walks depth first and lists directories lazily, to keep few names in memory."""
-    list_names = lru_cache(maxsize=64)(_list_names)
+    listings = Listings()
 
     def read_versions(path: Path) -> Versions:
         started_at = time.monotonic()
-        versions = _read_versions(mounts, list_names, path)
+        versions = _read_versions(mounts, listings, path)
         if throttle:
             rest_after_reading(started_at)
         return versions
@@ -266,7 +268,7 @@ def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: boo
             for path, versions in zip(batch, pool.map(read_versions, batch), strict=True):
                 distinct_versions = set(versions.values())
                 if descend and all(version.kind == "directory" for version in distinct_versions):
-                    stack.append(list_children(mounts, path))
+                    stack.append(list_children(mounts, listings, path))
                 if len(distinct_versions) > 1 or distinct_versions.pop().kind == "unreadable":
                     yield path, versions
 
@@ -276,12 +278,12 @@ def rest_after_reading(started_at: float) -> None:
     time.sleep((time.monotonic() - started_at) * REST_FACTOR)
 
 
-def list_children(mounts: Mounts, folder: Path, only_missing: bool = False) -> Iterator[Path]:
+def list_children(mounts: Mounts, listings: Listings, folder: Path, only_missing: bool = False) -> Iterator[Path]:
     """Yield the paths that any brick has in a directory, except GlusterFS's internal ones.
 
     With ``only_missing``, yield only the paths that at least one brick lacks.
     """
-    brick_counts = Counter(name for root in mounts.bricks.values() for name in _list_names(root / folder))
+    brick_counts = Counter(name for root in mounts.bricks.values() for name in listings.names(root, folder))
     for name in sorted(brick_counts):
         is_internal = not folder.parts and name.startswith(INTERNAL_PREFIX)
         is_everywhere = brick_counts[name] == len(mounts.bricks)
@@ -289,22 +291,12 @@ def list_children(mounts: Mounts, folder: Path, only_missing: bool = False) -> I
             yield folder / name
 
 
-def _list_names(folder: Path) -> frozenset[str]:
-    try:
-        return frozenset(child.name for child in folder.iterdir())
-    except OSError as error:
-        if _is_gone(error):
-            return frozenset()
-        raise
-
-
-def _read_versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]], path: Path) -> Versions:
-    is_present = {brick: path.name in list_names(root / path.parent) for brick, root in mounts.bricks.items()}
+def _read_versions(mounts: Mounts, listings: Listings, path: Path) -> Versions:
+    is_present = {brick: path.name in listings.names(root, path.parent) for brick, root in mounts.bricks.items()}
     if not all(is_present.values()):
         # There is no vote below a directory that a brick lacks. GlusterFS marks only the top of a tree that it has
         # yet to copy, so two new bricks would outvote the only one that has the files.
-        roots = (*mounts.bricks.values(), mounts.volume)
-        if any(read_version(root / path.parent, with_contents=False).kind != "directory" for root in roots):
+        if not _is_folder_everywhere(mounts, listings, path.parent):
             return dict.fromkeys(mounts.bricks, MISSING)
         return {brick: PRESENT if exists else MISSING for brick, exists in is_present.items()}
     # Look the path up through the volume first. A file whose creation was interrupted has no gfid yet, and only this
@@ -312,8 +304,17 @@ def _read_versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]],
     volume_version = read_version(mounts.volume / path, with_contents=False)
     if volume_version.kind in ("missing", "unreadable"):
         return dict.fromkeys(mounts.bricks, volume_version)
+    if not all(listings.may_look_up(root, path) for root in mounts.bricks.values()):
+        return dict.fromkeys(mounts.bricks, UNFINISHED)
     with_contents = not all(is_sparse(root / path) for root in mounts.bricks.values())
     return {brick: read_version(root / path, with_contents) for brick, root in mounts.bricks.items()}
+
+
+def _is_folder_everywhere(mounts: Mounts, listings: Listings, path: Path) -> bool:
+    if not all(listings.may_look_up(root, path) for root in mounts.bricks.values()):
+        return False
+    roots = (*mounts.bricks.values(), mounts.volume)
+    return all(read_version(root / path, with_contents=False).kind == "directory" for root in roots)
 
 
 def is_sparse(path: Path) -> bool:
@@ -343,9 +344,4 @@ def read_version(path: Path, with_contents: bool = True) -> Version:
     except OSError as error:
         if error.errno == errno.ENOTCONN:
             raise
-        return MISSING if _is_gone(error) else Version("unreadable", size_bytes, os.strerror(error.errno or 0))
-
-
-def _is_gone(error: OSError) -> bool:
-    """Return whether an error means that an application has deleted, moved or replaced the path."""
-    return error.errno in (errno.ENOENT, errno.ESTALE, errno.ENOTDIR, errno.ELOOP)
+        return MISSING if is_gone(error) else Version("unreadable", size_bytes, os.strerror(error.errno or 0))

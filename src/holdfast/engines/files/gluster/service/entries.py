@@ -49,6 +49,11 @@ class Entry:
     marks: Mapping[str, PendingCounters] = field(default_factory=dict)
     pending_names: frozenset[str] = frozenset()
 
+    def permissions(self) -> tuple[int, int, int]:
+        """Return the mode, the user and the group. Raises ValueError."""
+        mode, user, group, _checksum = self.metadata.replace(":", " ").split()
+        return int(mode, 8), int(user), int(group)
+
 
 @contextmanager
 def skip_if_gone() -> Iterator[None]:

@@ -22,6 +22,7 @@ from .entries import last_served_at, walk
 from .facts import PEERS_TIMEOUT_S, POLL_S, STATE_FOLDER, read_settings
 from .fingerprints import SUSPECT, read_fingerprints
 from .healing import is_paused
+from .listings import Listings
 from .volume import brick_hosts, read_brick_reachability
 from .witness import WitnessRequest, ask_witness
 
@@ -146,12 +147,12 @@ def select_suspects(mounts: comparison.Mounts, paths: Iterator[Path]) -> Iterato
     """Yield the local paths that may differ between the bricks, and their children that some brick lacks."""
     local_mount = mounts.bricks[mounts.local_brick]
     while batch := list(islice(paths, FINGERPRINT_BATCH_SIZE)):
-        sound_paths = find_sound_paths(batch)
+        sound_paths, listings = find_sound_paths(batch), Listings()
         for path in (path for path in batch if path not in sound_paths):
             if path.parts:
                 yield path
             if comparison.read_version(local_mount / path, with_contents=False).kind == "directory":
-                yield from comparison.list_children(mounts, path, only_missing=True)
+                yield from comparison.list_children(mounts, listings, path, only_missing=True)
 
 
 def find_sound_paths(paths: Sequence[Path]) -> set[Path]:

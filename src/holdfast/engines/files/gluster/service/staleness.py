@@ -44,7 +44,7 @@ def choose_sources(
     changes = {
         peer: find_unmarked_changes(local_entry, entry, peer.requester_brick) for peer, entry in peer_entries.items()
     }
-    incomplete_bricks = {brick for entry in (local_entry, *peer_entries.values()) for brick in entry.marks}
+    incomplete_bricks = _incomplete_bricks(local_entry, peer_entries)
     complete_peers = [peer for peer in peer_entries if peer.brick not in incomplete_bricks]
     newer_peers = [
         peer
@@ -65,6 +65,19 @@ def choose_sources(
     return {
         peer: changes[peer] for peer in complete_peers if any(changes[peer]) and (peer in newer_peers or is_outvoted)
     }
+
+
+def find_missed_metadata(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry]) -> Entry | None:
+    """Return the version of a complete peer whose mark says that the local brick has missed a change of metadata."""
+    incomplete_bricks = _incomplete_bricks(local_entry, peer_entries)
+    for peer, entry in peer_entries.items():
+        if peer.brick not in incomplete_bricks and entry.marks.get(peer.requester_brick, PendingCounters()).metadata:
+            return entry
+    return None
+
+
+def _incomplete_bricks(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry]) -> set[str]:
+    return {brick for entry in (local_entry, *peer_entries.values()) for brick in entry.marks}
 
 
 def _is_outvoted(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry]) -> bool:
