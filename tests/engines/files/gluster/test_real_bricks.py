@@ -238,11 +238,12 @@ def test_a_scrub_gives_no_gfid_of_its_own_to_a_directory_that_a_brick_is_creatin
 from holdfast.engines.files.gluster.service.scrubbing import _mount_all
 assert holds_within(lambda: all(read_brick_reachability().values()), 60, 1)
 with _mount_all() as mounts:
-    comparison.find_differences(mounts, list(select_suspects(mounts, list_all_paths(mounts))))""")
-        gfids = {os.getxattr(f"{servers[host].root}{BRICK}/app/new", "trusted.gfid") for host in "abc"}
+    list(select_suspects(mounts, list_all_paths(mounts)))
+    comparison.find_differences(mounts, [Path("app/new/deep")])""")
+        attributes = os.listxattr(f"{servers['b'].root}{BRICK}/app/new")
     finally:
         resume_healing(servers)
-    assert len(gfids) == 1
+    assert "trusted.gfid" not in attributes
     assert checksums(servers["b"], f"{BRICK}/app/new") == {"deep/file": checksum(b"new\n")}
 
 
