@@ -8,7 +8,7 @@ from holdfast.engines.files.gluster.build import WITNESS_PORT, WITNESS_TLS
 from holdfast.engines.files.gluster.service import witness
 from holdfast.engines.files.gluster.service.entries import Entry
 from holdfast.engines.files.gluster.service.healing import PendingCounters
-from holdfast.engines.files.gluster.service.staleness import choose_sources
+from holdfast.engines.files.gluster.service.staleness import choose_sources, find_missed_metadata
 from holdfast.engines.files.gluster.service.witness import WitnessReply
 from holdfast.host.errors import HostError
 
@@ -65,6 +65,19 @@ def test_among_bricks_that_start_together_the_newest_version_wins() -> None:
 def test_a_brick_whose_old_marks_would_overwrite_a_newer_file_is_held_back() -> None:
     with pytest.raises(HostError, match="would overwrite a newer version"):
         sources(blaming(OLD, "b"), NEW)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_adopted"),
+    [
+        pytest.param(OLD, NEW, True, id="merely away"),
+        pytest.param(NEW, OLD, False, id="b is reverted, with its mark"),
+        pytest.param(blaming(OLD, "b"), NEW, False, id="b is incomplete"),
+    ],
+)
+def test_whose_permissions_a_brick_adopts(own: Entry, other: Entry, is_adopted: bool) -> None:
+    other = replace(other, marks={"a": PendingCounters(metadata=1)})
+    assert find_missed_metadata(own, {WitnessReply("b", "a"): other}) == (other if is_adopted else None)
 
 
 def test_the_program_and_its_units_agree_on_the_witness() -> None:

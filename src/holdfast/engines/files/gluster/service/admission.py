@@ -207,9 +207,13 @@ def _adopt_permissions(brick: Path, newer_entry: Entry) -> None:
     """
     path = locate_entry(brick, newer_entry.gfid)
     mode, user, group = newer_entry.permissions()
-    os.lchown(path, user, group)
-    if not path.is_symlink():
-        path.chmod(stat.S_IMODE(mode))
+    try:
+        os.lchown(path, user, group)
+        if not path.is_symlink():
+            path.chmod(stat.S_IMODE(mode))
+    except OSError as error:
+        # The brick must start in spite of a damaged entry.
+        print(f"cannot update the permissions of {str(path)!a}: {error.strerror}")
 
 
 def _request_heal(brick: Path, entry: StaleEntry) -> None:

@@ -21,18 +21,25 @@ class Listings:
 
     def __init__(self) -> None:
         self._scan = lru_cache(CACHED_FOLDERS)(_scan)
+        # Without this cache, the ancestors of a deep directory would displace each other's listings.
+        self._may_enter = lru_cache(CACHED_FOLDERS)(self._check_levels)
 
     def may_look_up(self, root: Path, path: Path) -> bool:
         """Return whether the brick that is mounted at ``root`` has listed each level of a path with a gfid."""
-        for name in path.parts:
+        if not path.parts:
+            return True
+        return self._may_enter(root, path.parent) and self._scan(root / path.parent).get(path.name, False)
+
+    def names(self, root: Path, folder: Path) -> Collection[str]:
+        """Return the names in a directory of the brick at ``root``; none if it lacks the directory so far."""
+        return self._scan(root / folder).keys() if self._may_enter(root, folder) else ()
+
+    def _check_levels(self, root: Path, folder: Path) -> bool:
+        for name in folder.parts:
             if not self._scan(root).get(name):
                 return False
             root /= name
         return True
-
-    def names(self, root: Path, folder: Path) -> Collection[str]:
-        """Return the names in a directory of the brick at ``root``; none if it lacks the directory so far."""
-        return self._scan(root / folder).keys() if self.may_look_up(root, folder) else ()
 
 
 def _scan(folder: Path) -> dict[str, bool]:

@@ -71,7 +71,9 @@ def find_missed_metadata(local_entry: Entry, peer_entries: Mapping[WitnessReply,
     """Return the version of a complete peer whose mark says that the local brick has missed a change of metadata."""
     incomplete_bricks = _incomplete_bricks(local_entry, peer_entries)
     for peer, entry in peer_entries.items():
-        if peer.brick not in incomplete_bricks and entry.marks.get(peer.requester_brick, PendingCounters()).metadata:
+        is_marked = entry.marks.get(peer.requester_brick, PendingCounters()).metadata
+        # A peer with an older version may have been reverted, together with its mark.
+        if is_marked and peer.brick not in incomplete_bricks and entry.changed_ns >= local_entry.changed_ns:
             return entry
     return None
 
