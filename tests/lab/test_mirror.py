@@ -12,7 +12,7 @@ from uuid import uuid4
 
 import pytest
 
-from holdfast.engines.files.rsync.build import MIRROR, PORT, SERVER
+from holdfast.engines.files.rsync.build import CACHED_ROOT, MIRROR, PORT, SERVER
 from holdfast.engines.files.rsync.service.__main__ import PAUSE_S
 from holdfast.testing.lab import partitions
 from holdfast.testing.lab.computer import run
@@ -116,7 +116,7 @@ def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster) -> N
     seconds_until(lambda: read("9/xdv") == "100\n", 120)
     time.sleep(4 * PAUSE_S)
     with ThreadPoolExecutor() as pool:
-        watch_argv = ("python3", "-c", WATCH_FOLDER, f"{ROOT}/app/large/9", str(4 * PAUSE_S))
+        watch_argv = ("python3", "-c", WATCH_FOLDER, f"{CACHED_ROOT}/app/large/9", str(4 * PAUSE_S))
         watches = [pool.submit(sites.inside, host, *watch_argv) for host in "az"]
         as_app(sites, "a", "cd large; echo new > '1/#new'")
         seconds_until(lambda: read("1/#new") == "new\n")

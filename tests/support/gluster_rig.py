@@ -20,6 +20,7 @@ from holdfast.engines.files.gluster.build import (
     WITNESS_NAME,
     WITNESS_PORT,
 )
+from holdfast.engines.files.rsync.build import CACHED_MOUNT, CACHED_ROOT
 from holdfast.host.waiting import wait_until
 from holdfast.state import authority
 from tests.support.rig import SETUP, Rig, debian_root, make_values
@@ -105,10 +106,10 @@ class Server(Rig):
         self.start("witness", "socat", f"TCP-LISTEN:{WITNESS_PORT},reuseaddr,fork", "EXEC:sh /run/witness,nofork")
         self.start_glusterd()
 
-    def mount(self) -> None:
-        self.run("mkdir", "-p", MOUNT)
-        self.start_command_of(MOUNT_UNIT, (f"{SOCKET} --volfile-server-transport=unix", self.host))
-        wait_until("the mount", lambda: MOUNT in self.read("/proc/mounts"), WAIT_S)
+    def mount(self, unit: str = MOUNT_UNIT, path: str = MOUNT) -> None:
+        self.run("mkdir", "-p", path)
+        self.start_command_of(unit, (f"{SOCKET} --volfile-server-transport=unix", self.host))
+        wait_until("the mount", lambda: path in self.read("/proc/mounts"), WAIT_S)
 
 
 def _connect(servers: list[Server]) -> None:
@@ -156,4 +157,6 @@ def running_servers(folder: Path, design: Design) -> Iterator[dict[str, Server]]
         for server in servers.values():
             server.mount()
             server.run_steps("folder")
+            if Member(f"rsync-{LAYER}", server.host) in design.parts:
+                server.mount(CACHED_MOUNT, CACHED_ROOT)
         yield servers

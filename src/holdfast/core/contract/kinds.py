@@ -332,6 +332,8 @@ class SharedFolderTerms(Terms):
       copy has every change that was acknowledged before the command started. Further arguments are a command that
       reads the copy. The check then runs that command, and succeeds only if the command does, and if the copy was up
       to date all the while. After a failure, the caller discards what was read, and reads the mount.
+    - ``cached_mount_argv``: a command for root that serves another mount of the folder until it gets SIGTERM. The
+      caller appends the mount point. That mount is much faster to walk, but may show attributes a second late.
     - ``ports``: the TCP ports over which a mount reads and writes. Blocking them cuts a host off from the files.
     """
 
@@ -341,6 +343,7 @@ class SharedFolderTerms(Terms):
     local_copy: str = ""
     mount_point: str = ""
     check_copy_argv: tuple[str, ...] = ()
+    cached_mount_argv: tuple[str, ...] = ()
     ports: tuple[int, ...] = ()
 
     def path_in_local_copy(self, path: str) -> str:

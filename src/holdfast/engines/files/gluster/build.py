@@ -135,10 +135,20 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     if has_brick:
         brick, check_copy_argv = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
         terms = replace(terms, local_copy=brick, mount_point=mount_point(layer.name), check_copy_argv=check_copy_argv)
+        terms = replace(terms, cached_mount_argv=_cached_mount_argv(layer.name))
     return Declaration(
         offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
         identities=(CERTIFICATE_PURPOSE,),
+    )
+
+
+def _cached_mount_argv(volume: str) -> tuple[str, ...]:
+    """Return a client whose kernel caches attributes for a second, as by default, but never the contents of files."""
+    return (
+        *("/usr/sbin/glusterfs", "--no-daemon", "--log-file=-", "--log-level=ERROR"),
+        *("--fuse-mountopts=nodev,nosuid,noexec", "--fopen-keep-cache=off"),
+        *(f"--volfile-server={SOCKET}", "--volfile-server-transport=unix", f"--volfile-id={volume}"),
     )
 
 

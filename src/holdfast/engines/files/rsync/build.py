@@ -17,13 +17,25 @@ from holdfast.config.spec import ApplicationOptions, Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Need, Peer
 from holdfast.core.contract.hooks.site_state import REPORTS_FOLDER
 from holdfast.core.contract.kinds import SharedFolderTerms
-from holdfast.core.contract.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
+from holdfast.core.contract.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Unit,
+    running_unit,
+    systemd_unit,
+    value_mark,
+)
 from holdfast.core.contract.programs import NODE, code_digest_file
 from holdfast.core.contract.templates import render
 
 PORT, CERTIFICATE_PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
+# Both services work through a mount of their own. By default the applications' mount is uncached, and slow to walk.
+CACHED_MOUNT, CACHED_ROOT = "holdfast-mirror-mount.service", "/srv/holdfast-mirror"
 # The TLS options for socat, which verifies the peer's certificate by default.
 TLS_OPTIONS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
 
@@ -48,8 +60,10 @@ def build(context: Context) -> tuple[Part, ...]:
     identity_name = f"pki/{CERTIFICATE_PURPOSE}/{context.host.name}"
     certificate_and_key = f"{value_mark(f'{identity_name}.crt')}\n{value_mark(f'{identity_name}.key')}\n"
     values = mirror_settings | {"folder": FOLDER, "node": NODE}
+    terms = _shared_folder_terms(context)
     # The server runs this command to check that the copy of the shared folder on this host's disk is up to date.
-    values["is_current"] = " ".join(_shared_folder_terms(context).check_copy_argv)
+    values["is_current"] = " ".join(terms.check_copy_argv)
+    values |= {"mount_command": " ".join(terms.cached_mount_argv), "main_mount_unit": terms.unit}
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),
@@ -63,6 +77,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _config_file(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
         systemd_unit(SERVER, render(__package__, "server.service.j2", **values)),
         systemd_unit(MIRROR, render(__package__, "mirror.service.j2", **values)),
+        *running_unit(CACHED_MOUNT, render(__package__, "mount.service.j2", **values)),
         Unit(SERVER),
         Unit(MIRROR),
     )
@@ -76,6 +91,7 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
         "site": context.host.site,
         "layer": layer.name,
         "root": mount_point(layer.name),
+        "cached_root": CACHED_ROOT,
         "local_copy": _shared_folder_terms(context).local_copy,
         "bulk_load": _shared_folder_terms(context).bulk_load,
         "run": f"{REPORTS_FOLDER}/{layer.name}",

@@ -80,6 +80,7 @@ class MirrorSettings:
     - ``first_ids``: maps the folder of each container's volume to the first of the container's user and group IDs.
     - ``drain_s``: how long applications may go on writing to open files after losing access to the folder.
     - ``bulk_load``: see `SharedFolderTerms`.
+    - ``cached_root``: a mount of the same folder that is faster to walk, through which rsync writes; "" for ``root``.
     """
 
     site: str
@@ -94,6 +95,7 @@ class MirrorSettings:
     first_ids: Mapping[str, int] = field(default_factory=dict)
     drain_s: float = 0.0
     bulk_load: tuple[str, ...] = ()
+    cached_root: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +184,7 @@ def mirror_folders(
     # that it cannot overwrite those that an earlier attempt has saved.
     subfolder = f"{LOST_PREFIX}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time())
     backup_root = REPLACED_FOLDER / subfolder
+    target_root = settings.cached_root or settings.root
     errors = list[HostError]()
     for name, owner in settings.owner_uids.items():
         command = (
@@ -195,9 +198,9 @@ def mirror_folders(
         transfer = Transfer(
             name=name,
             command=command,
-            write_options=("--fsync", "--backup", f"--backup-dir={settings.root}/{backup_folder}"),
+            write_options=("--fsync", "--backup", f"--backup-dir={target_root}/{backup_folder}"),
             source=f"rsync://{source_host}/{name}/",
-            target=f"{settings.root}/{name}/",
+            target=f"{target_root}/{name}/",
             # The rsync server offers its local copy under the folder's name with a leading "+".
             local_source=f"rsync://{source_host}/+{name}/",
             local_target=f"{settings.local_copy}/{name}/",
@@ -207,7 +210,8 @@ def mirror_folders(
         )
         # A bulk load gives all files to one owner, so it cannot fill a container's volume.
         if is_first_copy and settings.bulk_load and name not in settings.first_ids:
-            seed_folder(transfer, owner, settings.bulk_load)
+            # The bulk load accepts only paths of the applications' mount.
+            seed_folder(replace(transfer, target=f"{settings.root}/{name}/"), owner, settings.bulk_load)
         try:
             if history := copy_folder(transfer, histories.pop(name, None)):
                 histories[name] = history
