@@ -92,7 +92,7 @@ class Judgement:
             return Headline("bad", f"Some customers of {names['failing']} are not served{suffix}")
         if "slow" in names:
             return Headline("warn", f"Customers wait long for {names['slow']}{suffix}")
-        if UNKNOWN in names or (self.vital_health == UNKNOWN and not self.has_requests):
+        if UNKNOWN in names or (self.vital_health == UNKNOWN and not self.has_requests) or self._may_be_down():
             return NOT_KNOWN._replace(title=NOT_KNOWN.title + suffix)
         if flaw:
             return Headline(
@@ -104,6 +104,15 @@ class Judgement:
         """Return the vital components whose members are all in one of these states."""
         by_component = group_by_key((member.component, reading.state) for member, reading in self.readings.items())
         return [name for name, found in by_component.items() if name in self.vital and set(found) <= set(states)]
+
+    def _may_be_down(self) -> bool:
+        """Return whether a vital component has failed on one host, and is not known to work on any other.
+
+        Requests then prove nothing, because a few failed ones do not yet make an application count as failing.
+        """
+        doubtful = self._list_vital_in(State.DOWN, State.UNKNOWN)
+        readings = (reading for member, reading in self.readings.items() if member.component in doubtful)
+        return any(reading.state is State.DOWN and reading.facts != UNREACHABLE for reading in readings)
 
     def _describe_hosts(self) -> str:
         if silent := {member.host for member, reading in self.readings.items() if reading.facts == UNREACHABLE}:

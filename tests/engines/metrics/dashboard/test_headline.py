@@ -79,6 +79,10 @@ def both(component, role, facts_of_a=None, facts_of_b=None):
     return {Member(component, host): Reading(State.OK, role, facts=facts[host]) for host in "ab"}
 
 
+def app_states(*states):
+    return {Member("app", host): Reading(state) for host, state in zip("abc", states, strict=True)}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "dead", "traffic", "title"),
@@ -90,6 +94,8 @@ def both(component, role, facts_of_a=None, facts_of_b=None):
         ({Member("etcd", "b"): Reading(State.DOWN)}, "", SERVED, "Customers are served, but host b needs attention"),
         ({Member("keepalived", "a"): Reading(State.OK)}, "", SERVED, "No host that answers holds the floating"),
         ({Member("keepalived", "a"): Reading(State.OK)}, "c", SERVED, "Customers are served, but host c"),
+        (app_states(State.UNKNOWN, State.UNKNOWN, State.UNKNOWN), "", SERVED, "Customers are served, but"),
+        (app_states(State.DOWN, State.UNKNOWN, State.UNKNOWN), "", SERVED, "It is not known whether"),
         (both("keepalived", "holder"), "", SERVED, "unsafe: the floating address is held by a and b"),
         (
             both("postgres", "leader", {"timeline": "4"}),
