@@ -244,6 +244,16 @@ def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
     assert find_connection_causes(SHOP, stranger, closed, well) == ()
 
 
+def test_the_fence_against_a_former_leader_is_not_blamed_on_the_network() -> None:
+    well = dict.fromkeys(SHOP.members, Reading(State.OK))
+    fencing = well | {Member("watcher", "a"): Reading(State.DEGRADED, facts={"fenced": "b"})}
+    database, dcs = Member("postgres", "b"), Member("etcd", "b")
+    closed = [BlockedConnection("a", "b", min(SHOP.declarations[each].listening_ports)) for each in (database, dcs)]
+    assert find_connection_causes(SHOP, database, closed[:1], well)
+    assert find_connection_causes(SHOP, database, closed[:1], fencing) == ()
+    assert find_connection_causes(SHOP, dcs, closed, fencing)
+
+
 def test_a_port_that_refuses_is_closed_only_while_its_service_runs() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
     cache = next(each for each in SHOP.members_of("valkey") if each.host == "b")

@@ -29,6 +29,8 @@ Answer = Mapping[str, Any]
 NEXT_PATCH_FACT = "next patch run"
 # The day, as YYYY-MM-DD, on which the base of an application's image was built.
 IMAGE_BASE_FACT = "image base"
+# The host whose database this host refuses to reach, because it is a former leader.
+FENCED_FACT = "fenced"
 # The facts that say whether two members' roles conflict. They become labels of a metric, so they must rarely change.
 COMPARED_FACTS = ("accepts_writes", "members", "raft_term", "timeline")
 

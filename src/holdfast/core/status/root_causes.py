@@ -16,7 +16,7 @@ from holdfast.core.contract.hooks.diagnosis import DECISIVE, SICK_SERVICE, Lead,
 from holdfast.core.contract.hooks.inspection import Stage
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Directory, File, Package, Program, Unit, User, key_of
-from holdfast.core.contract.probes import Reading, State
+from holdfast.core.contract.probes import FENCED_FACT, Reading, State
 from holdfast.core.contract.warnings import Code
 from holdfast.core.design.design import Design
 from holdfast.core.fleet import Fleet, probes_of, run_on_hosts
@@ -267,9 +267,14 @@ def find_connection_causes(
 ) -> tuple[Lead, ...]:
     """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
+    fences = {(each.host, reading.facts.get(FENCED_FACT)) for each, reading in readings.items()}
     relevant_connections = []
     for connection in sorted(blocked_connections):
         for listener in find_listening_members(design, connection):
+            is_database = design.components[listener.component].kind == "database"
+            if is_database and (connection.source, connection.target) in fences:
+                # The cluster blocks this connection on purpose.
+                continue
             is_server_or_peer = listener in servers or listener.component == member.component
             affects_member = listener == member or (connection.source == member.host and is_server_or_peer)
             if affects_member and (not connection.refused or _should_listen(design, listener, readings[listener])):

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from holdfast.core.contract.probes import Answer, Reading, State
+from holdfast.core.contract.probes import FENCED_FACT, Answer, Reading, State
 
 # The watcher writes its status every 5 s.
 STALE_AFTER_S = 20.0
@@ -10,6 +10,7 @@ STALE_AFTER_S = 20.0
 DCS_SILENT_S = 10.0
 # For this long after the watcher has killed a hung database, `holdfast status` mentions it.
 REPORT_KILL_FOR_S = 3600.0
+FENCE_REMEDY = "this is normal after a failover, and ends by itself once the former leader runs again"
 
 
 def read_watch(answer: Answer) -> Reading:
@@ -23,7 +24,8 @@ def read_watch(answer: Answer) -> Reading:
     status, now = answer["status"], answer["now"]
     facts = _status_facts(status)
     if problem := _describe_problem(status, now):
-        return Reading(State.DEGRADED, reason=problem, facts=facts)
+        is_fencing = status["fence"] and now - status["at"] <= STALE_AFTER_S
+        return Reading(State.DEGRADED, reason=problem, facts=facts, remedy=FENCE_REMEDY if is_fencing else "")
     if recent_kill := _describe_recent_kill(status, now):
         return Reading(State.OK, reason=recent_kill, facts=facts)
     is_early_failover_enabled = status["acts"]
@@ -54,8 +56,8 @@ def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
 
 def _describe_fence(fence: dict[str, Any], reason: str) -> str:
     was_leader_deposed = fence["used"]
-    limit = "until that host is back as a replica" if was_leader_deposed else f"for at most {fence['limit_s']:.0f} s"
-    return f"fences {fence['against']} since {fence['since']} ({fence['owner']}), {limit}: {reason}"
+    limit = "" if was_leader_deposed else f", for at most {fence['limit_s']:.0f} s"
+    return f"fences {fence['against']} since {fence['since']} ({fence['owner']}){limit}: {reason}"
 
 
 def _status_facts(status: dict[str, Any]) -> dict[str, str]:
@@ -63,7 +65,7 @@ def _status_facts(status: dict[str, Any]) -> dict[str, str]:
     facts = {
         "leader": status["leader"],
         "silent": ", ".join(status["silent"]),
-        "fenced": fence.get("against", ""),
+        FENCED_FACT: fence.get("against", ""),
         "killed": (status.get("killed") or {}).get("since", ""),
     }
     return {name: str(fact) for name, fact in facts.items() if fact}
