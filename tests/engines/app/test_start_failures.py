@@ -1,6 +1,7 @@
 """The messages with which frameworks fail, and the advice that follows from them."""
 
 import asyncio
+from datetime import timedelta
 from functools import cache
 from pathlib import Path
 
@@ -164,6 +165,35 @@ def test_a_gate_shows_the_applications_own_lines_and_the_cause(monkeypatch: pyte
         "last error of app@a: Error: no luck",
     )
     assert cause.startswith("likely cause: it listens on port 3000")
+
+
+def test_a_gate_explains_a_crash_loop_once_while_it_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    texts = (
+        "OSError: [Errno 30] Read-only file system: 'logs'",
+        "[2027-01-09 01:26:01 +0000] [137] [ERROR] Worker (pid:139) exited with code 3",
+        "[2027-01-09 01:26:01 +0000] [137] [ERROR] Shutting down: Master",
+        "[2027-01-09 01:26:01 +0000] [137] [ERROR] Reason: Worker failed to boot.",
+    )
+    readings = iter([Reading(State.DOWN, reason=reason) for reason in ("refused", "reset") * 4] + [Reading(State.OK)])
+
+    async def journal(host, *_arguments):
+        lines = enumerate(texts)
+        return tuple(LogLine(EPOCH + timedelta(milliseconds=n), host, "app.service", 6, text) for n, text in lines)
+
+    async def observe(_ctx, members):
+        return dict.fromkeys(members, next(readings))
+
+    monkeypatch.setattr(gate, "search_journal", journal)
+    monkeypatch.setattr(gate, "observe_members", observe)
+    monkeypatch.setattr(gate, "EXPLAIN_AFTER_S", 0.05)
+    design, events = make_design(build_spec(cluster_file(f"edge: {{}}, {NATIVE}", hosts="a"))), []
+    fleet = Fleet({"a": FakeWire("a", lambda *_: Output(0, ""))}, {})
+    asyncio.run(gate.wait_for(RunContext(design, fleet, {}, "", Path, events.append, 60.0, {}), [Member("app", "a")]))
+    lasting = [event.text.partition("  ")[0] for event in events if not event.is_progress]
+    error, cause = (text for text in lasting if not text.startswith("waiting"))
+    assert error == f"last error of app@a: {texts[0]}"
+    assert cause.startswith("likely cause: it writes to logs")
+    assert lasting.count("waiting for app@a (refused)") + lasting.count("waiting for app@a (reset)") <= 3
 
 
 @pytest.mark.parametrize(

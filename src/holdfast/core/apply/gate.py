@@ -5,7 +5,7 @@ A *member* is one component on one host. A *reading* is the result of its health
 
 import asyncio
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -34,6 +34,8 @@ RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
 PAUSE_S, FAST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
 # How long workers must keep running before an apply succeeds. The longer time applies after one has exited.
 STABLE_S, STABLE_AFTER_EXIT_S = 5.0, 15.0
+# An application that has been down for this long gets its error shown, while the gate goes on waiting.
+EXPLAIN_AFTER_S = 30.0
 # If a member stays unhealthy, the end of its journal is shown, and a longer part is searched for an error.
 SHOWN_LINES, SEARCHED_LINES, MAX_LINE_LENGTH = 12, 1000, 500
 JOURNAL_TIMEOUT_S = 30.0
@@ -95,7 +97,8 @@ async def wait_for(
     if not watched_members:
         return {}
     started_s = time.monotonic()
-    gate_clock, last_summary = GateClock(ctx.gate_timeout_s, started_s), ""
+    gate_clock = GateClock(ctx.gate_timeout_s, started_s)
+    shown_reasons, explained_components = set[tuple[Member, str]](), set[str]()
     while True:
         readings = await observe_members(ctx, watched_members)
         pending = {member: readings[member] for member in select_pending(readings)}
@@ -110,12 +113,34 @@ async def wait_for(
             return readings
         if gate_clock.has_timed_out:
             raise GateError(await _explain_timeout(ctx, pending, gate_clock.timeout_message))
-        summary = _describe_pending(pending)
-        text = f"waiting for {summary}  {gate_clock.describe(progress_by_member)}"
-        ctx.on_event(Event(text, is_progress=summary == last_summary))
-        last_summary = summary
+        # A program that keeps exiting alternates between a few reasons. Each of them gets a lasting line only once.
+        reasons = {(member, _describe_reading(reading)) for member, reading in pending.items()}
+        text = f"waiting for {_describe_pending(pending)}  {gate_clock.describe(progress_by_member)}"
+        is_explained = gate_clock.idle_s > EXPLAIN_AFTER_S and await _report_errors(
+            ctx, pending, explained_components
+        )
+        ctx.on_event(Event(text, is_progress=reasons <= shown_reasons and not is_explained))
+        shown_reasons |= reasons
         polls_fast = time.monotonic() - started_s < FAST_POLLING_S and not members_receiving_copy(pending)
         await asyncio.sleep(FAST_PAUSE_S if polls_fast else PAUSE_S)
+
+
+async def _report_errors(ctx: RunContext, pending: Mapping[Member, Reading], explained_components: set[str]) -> bool:
+    """Report why applications are down, once for each, and return whether anything was reported.
+
+    ``explained_components`` is updated in place.
+    """
+    has_reported = False
+    for member, reading in pending.items():
+        is_application = ctx.design.components[member.component].kind == "app"
+        if is_application and reading.state is State.DOWN and member.component not in explained_components:
+            explained_components.add(member.component)
+            log_lines = await _read_journal(ctx, member.host, _probed_units(ctx, member))
+            # Older errors may be those of the previous release, while this one merely starts slowly.
+            for text in await _describe_error(ctx, member, _newest_lines(log_lines, EXPLAIN_AFTER_S)):
+                ctx.report(ctx.redact(text)[:MAX_LINE_LENGTH])
+                has_reported = True
+    return has_reported
 
 
 async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
@@ -267,14 +292,25 @@ async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], h
         excerpt = "\n".join(shown) or "(none)"
         texts.append(f"last journal lines of {member.name}:\n{excerpt}")
         # Show the error separately, because the last lines often contain only the end of a stack trace.
-        if error := _find_error_line(log_lines):
-            texts.append(f"last error of {member.name}: {without_json(error)}")
-        recent_lines = (line for line in log_lines if (log_lines[-1].at - line.at).total_seconds() < RECENT_S)
-        if cause := await _explain_failure(ctx, member, [without_json(line.text) for line in recent_lines]):
-            texts.append(f"likely cause: {cause}")
+        texts += await _describe_error(ctx, member, log_lines)
     details = ctx.redact("\n".join(texts))
     detail_lines = (line[:MAX_LINE_LENGTH] for line in details.split("\n"))
     return "\n".join((f"{headline}: {_describe_pending(pending)}", *detail_lines))
+
+
+async def _describe_error(ctx: RunContext, member: Member, log_lines: Sequence[LogLine]) -> list[str]:
+    """Return a member's last error and its likely cause, as far as its log shows them. Secrets are not masked."""
+    texts = []
+    if error := _find_error_line(log_lines):
+        texts.append(f"last error of {member.name}: {without_json(error)}")
+    recent_texts = [without_json(line.text) for line in _newest_lines(log_lines, RECENT_S)]
+    if cause := await _explain_failure(ctx, member, recent_texts):
+        texts.append(f"likely cause: {cause}")
+    return texts
+
+
+def _newest_lines(log_lines: Sequence[LogLine], within_s: float) -> list[LogLine]:
+    return [line for line in log_lines if (log_lines[-1].at - line.at).total_seconds() < within_s]
 
 
 async def _explain_failure(ctx: RunContext, member: Member, lines: list[str]) -> str:

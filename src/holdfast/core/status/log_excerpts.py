@@ -23,6 +23,7 @@ _ENGINE_ROUTINE = re.compile(
     r"terminating .* due to (administrator command|unexpected postmaster exit|conflict with recovery|\S+ timeout)|"
     r"Fatal error loading the DB, check server logs|"
     r"config : (Error\(s\)|Fatal errors) found in configuration|backend '?\S+ has no server available!|"
+    r"\[ERROR\] (Shutting down: Master|Reason: Worker failed to boot|Worker \(pid:\d+\) exited with code)|"
     r"^ssl\.SSLEOFError"
 )
 # conmon, which supervises a container, logs harmless warnings such as "Failed to add inotify watch".
