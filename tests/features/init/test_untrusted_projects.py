@@ -20,7 +20,7 @@ from holdfast.config.load import load, recipe_of, tree_of
 from holdfast.core.apply.steps import store_release
 from holdfast.core.design.design import make_design
 from holdfast.state.releases import Releases
-from holdfast.state.vault import Vault
+from holdfast.state.vault import LAB_KEY_FILE, Vault
 from tests.support import effort
 from tests.support.cli import Desk
 
@@ -368,3 +368,9 @@ def test_no_generated_project_reaches_outside_its_folder(desk, seed):
         assert [name for name in opened if os.path.realpath(name).startswith(f"{home}/")] == [], entries
         assert (list_home(desk), MARKER in str(output)) == (before, False), entries
     assert packed_count or effort.tries(40) < 40
+
+
+def test_init_in_a_folder_with_a_lab_says_how_to_start_again(desk):
+    write(desk.folder, {"index.php": "<?php echo 1;", f".holdfast/{LAB_KEY_FILE}": "key"})
+    code, _, said = desk.holdfast("init")
+    assert (code != 0, "Run holdfast lab down" in said, FILE.exists()) == (True, True, False)

@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 from holdfast.common.errors import KnownError
 from holdfast.config.sources.project_folder import IGNORED_NAMES, STATE_FOLDER
 from holdfast.host.files import naming
+from holdfast.state.lab_state import has_lab
 
 # What a removed lab leaves in the state folder. No command takes keys or decisions from these.
 _LEFTOVER_FOLDERS = ("former-lab", "runs")
@@ -63,6 +64,8 @@ def refuse_links(folder: Path, names: Iterable[str]) -> None:
 def refuse_foreign_state(folder: Path) -> None:
     """Raise KnownError if a new cluster in ``folder`` would take over keys or records that are there already."""
     state = folder / STATE_FOLDER
+    if not state.is_symlink() and has_lab(state):
+        raise KnownError("nothing was written: this folder has a lab. Run holdfast lab down, and then init again")
     if state.is_symlink() or (state.exists() and not (state.is_dir() and all(map(_is_leftover, state.iterdir())))):
         raise KnownError(
             f"nothing was written: {state} exists, and a new cluster would use the keys in it. If it came with the "
