@@ -18,6 +18,7 @@ from holdfast.core.contract.probes import Output
 from holdfast.core.errors import RunError
 from holdfast.core.service import build as onhost_build
 from holdfast.core.service.pieces import PIECES
+from holdfast.host.errors import HostError
 from holdfast.state.releases import Releases, pack_to_bytes
 from tests.support.fake_wire import FakeWire
 
@@ -207,6 +208,26 @@ def test_a_long_line_of_a_build_shows_no_part_of_a_secret(tmp_path: Path, monkey
     assert "s3cret" not in repr(told)
     assert "x" * 50 in repr(told)
     assert "x" * 150 not in repr(told)
+
+
+@pytest.mark.parametrize(
+    ("label", "line", "advice"),
+    [
+        ("building the image", "Error: pinging container registry registry.example.org", "cannot reach the registry"),
+        (
+            ".venv/bin/pip install -r requirements.txt",
+            "error: subprocess-exited-with-error",
+            "the servers' Python 3.",
+        ),
+        ("building the image", "error: subprocess-exited-with-error", ""),
+    ],
+)
+def test_a_failed_build_names_its_likely_cause(monkeypatch, label: str, line: str, advice: str) -> None:
+    monkeypatch.setattr(onhost_build, "emit_event", lambda **_: None)
+    with pytest.raises(HostError, match=line) as failure:
+        onhost_build.run_with_progress(["sh", "-c", f"echo {line}; exit 1"], label)
+    _, has_cause, cause = str(failure.value).partition("likely cause: ")
+    assert (bool(has_cause), advice in cause) == (bool(advice), True)
 
 
 def archive(folder: Path, name: str, text: str) -> bytes:

@@ -356,7 +356,22 @@ def run_with_progress(argv: list[str], label: str) -> None:
         raise
     if process.returncode:
         output = "\n".join(f"  {line}" for line in last_lines)
-        raise HostError(f"{label} failed (exit code {process.returncode}):\n{output}")
+        raise HostError(f"{label} failed (exit code {process.returncode}):\n{output}{_advise(label, output)}")
+
+
+def _advise(label: str, output: str) -> str:
+    """Return a line with the likely cause of a failed build; "" if its output shows none."""
+    if "pinging container registry" in output:
+        return (
+            "\nlikely cause: this server cannot reach the registry; check its DNS and its access to the internet, "
+            "or name a mirror in its /etc/containers/registries.conf"
+        )
+    if "pip install" in label and "subprocess-exited-with-error" in output:
+        return (
+            f"\nlikely cause: a package has no wheel for the servers' Python {platform.python_version()}; raise its "
+            "version, list what it needs to compile under `build_packages`, or use an `image` with an older Python"
+        )
+    return ""
 
 
 def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
