@@ -11,7 +11,7 @@ import typer
 
 from holdfast.cli.options import FileOption, Format, OutputOption, WithoutOption, emit, parse_time
 from holdfast.cli.page import Page
-from holdfast.cli.terminal import show
+from holdfast.cli.terminal import say, show
 from holdfast.common.errors import UsageError
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.hooks.logs import LEVELS, LogQuery
@@ -72,6 +72,8 @@ def logs(
     entries = asyncio.run(search_logs(cluster, query))
     data = {"lines": [entry.as_json() for entry in entries]}
     emit(output, data, Page(tuple(map(log_line, entries))))
+    if not entries:
+        say("no line matches" + (": a line must have all these words, which are not patterns" if words else ""))
 
 
 async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:

@@ -251,6 +251,8 @@ class ReleaseTrial(Trial):
             ctx.on_event(Event(text, is_progress=polls > 0))
             polls += 1
             await asyncio.sleep(POLL_S)
+        if polls and not found:
+            ctx.report(f"watched the visitors of {member.name}: {len(new)} requests showed nothing worse")
         for each in found:
             ctx.report(f"too little evidence to stop the release: {each.describe()}")
 
