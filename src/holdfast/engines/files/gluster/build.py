@@ -148,6 +148,8 @@ def _cached_mount_argv(volume: str) -> tuple[str, ...]:
     return (
         *("/usr/sbin/glusterfs", "--no-daemon", "--log-file=-", "--log-level=ERROR"),
         *("--fuse-mountopts=nodev,nosuid,noexec", "--fopen-keep-cache=off"),
+        # A listing comes from one brick, which may be outdated. Only a lookup asks all bricks.
+        *("--use-readdirp=no", f"--xlator-option={volume}-md-cache.md-cache-timeout=0"),
         *(f"--volfile-server={SOCKET}", "--volfile-server-transport=unix", f"--volfile-id={volume}"),
     )
 

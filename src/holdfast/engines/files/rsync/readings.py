@@ -5,14 +5,16 @@ from holdfast.core.contract.warnings import Code
 
 
 def read_mirror(answer: Answer) -> Reading:
-    """Return DOWN unless both the rsync server and the mirror run. Otherwise return OK, with any warnings.
+    """Return DOWN unless the rsync server, the mirror and their mount run. Otherwise return OK, with any warnings.
 
     ``answer["lost"]`` names a folder with files that had not reached the other site before a forced failover.
     """
-    server_state, mirror_state = answer["units"]
+    server_state, mirror_state, *mount_states = answer["units"]
     if server_state != "active" or mirror_state != "active":
         reason = f"the rsync server is {server_state}, and the mirror service is {mirror_state}"
         return Reading(State.DOWN, reason=reason)
+    if set(mount_states) - {"active"}:
+        return Reading(State.DOWN, reason=f"the mirror's mount of the shared folder is {mount_states[0]}")
     warnings = {}
     if answer["failure"]:
         warnings[Code.MIRROR_FAILING] = f"mirroring fails: {answer['failure'].splitlines()[0]}"
