@@ -1,8 +1,9 @@
 """The messages with which frameworks fail, and the advice that follows from them."""
 
 import asyncio
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from functools import cache
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -177,8 +178,9 @@ def test_a_gate_explains_a_crash_loop_once_while_it_waits(monkeypatch: pytest.Mo
     readings = iter([Reading(State.DOWN, reason=reason) for reason in ("refused", "reset") * 4] + [Reading(State.OK)])
 
     async def journal(host, *_arguments):
-        lines = enumerate(texts)
-        return tuple(LogLine(EPOCH + timedelta(milliseconds=n), host, "app.service", 6, text) for n, text in lines)
+        old = LogLine(datetime.now(UTC) - timedelta(seconds=40), host, "app.service", 6, "FATAL: the old release")
+        times = (datetime.now(UTC) + timedelta(seconds=seconds) for seconds in count(10))
+        return (old, *(LogLine(next(times), host, "app.service", 6, text) for text in texts))
 
     async def observe(_ctx, members):
         return dict.fromkeys(members, next(readings))

@@ -137,7 +137,8 @@ async def _report_errors(ctx: RunContext, pending: Mapping[Member, Reading], exp
             explained_components.add(member.component)
             log_lines = await _read_journal(ctx, member.host, _probed_units(ctx, member))
             # Older errors may be those of the previous release, while this one merely starts slowly.
-            for text in await _describe_error(ctx, member, _newest_lines(log_lines, EXPLAIN_AFTER_S)):
+            new_lines = [line for line in log_lines if line.at.timestamp() > time.time() - EXPLAIN_AFTER_S]
+            for text in await _describe_error(ctx, member, new_lines):
                 ctx.report(ctx.redact(text)[:MAX_LINE_LENGTH])
                 has_reported = True
     return has_reported
@@ -303,14 +304,10 @@ async def _describe_error(ctx: RunContext, member: Member, log_lines: Sequence[L
     texts = []
     if error := _find_error_line(log_lines):
         texts.append(f"last error of {member.name}: {without_json(error)}")
-    recent_texts = [without_json(line.text) for line in _newest_lines(log_lines, RECENT_S)]
-    if cause := await _explain_failure(ctx, member, recent_texts):
+    recent_lines = (line for line in log_lines if (log_lines[-1].at - line.at).total_seconds() < RECENT_S)
+    if cause := await _explain_failure(ctx, member, [without_json(line.text) for line in recent_lines]):
         texts.append(f"likely cause: {cause}")
     return texts
-
-
-def _newest_lines(log_lines: Sequence[LogLine], within_s: float) -> list[LogLine]:
-    return [line for line in log_lines if (log_lines[-1].at - line.at).total_seconds() < within_s]
 
 
 async def _explain_failure(ctx: RunContext, member: Member, lines: list[str]) -> str:

@@ -366,7 +366,7 @@ def _advise(label: str, output: str) -> str:
             "\nlikely cause: this server cannot reach the registry; check its DNS and its access to the internet, "
             "or name a mirror in its /etc/containers/registries.conf"
         )
-    if "pip install" in label and "subprocess-exited-with-error" in output:
+    if "pip install" in label and "subprocess-exited-with-error" in output and "git clone" not in output:
         return (
             f"\nlikely cause: a package has no wheel for the servers' Python {platform.python_version()}; raise its "
             "version, list what it needs to compile under `build_packages`, or use an `image` with an older Python"

@@ -65,7 +65,10 @@ def refuse_foreign_state(folder: Path) -> None:
     """Raise KnownError if a new cluster in ``folder`` would take over keys or records that are there already."""
     state = folder / STATE_FOLDER
     if not state.is_symlink() and has_lab(state):
-        raise KnownError("nothing was written: this folder has a lab. Run holdfast lab down, and then init again")
+        raise KnownError(
+            "nothing was written: this folder has a lab. Run holdfast lab down, which needs the lab's cluster file, "
+            "and then init again"
+        )
     if state.is_symlink() or (state.exists() and not (state.is_dir() and all(map(_is_leftover, state.iterdir())))):
         raise KnownError(
             f"nothing was written: {state} exists, and a new cluster would use the keys in it. If it came with the "

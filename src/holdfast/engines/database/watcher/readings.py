@@ -24,8 +24,8 @@ def read_watch(answer: Answer) -> Reading:
     status, now = answer["status"], answer["now"]
     facts = _status_facts(status)
     if problem := _describe_problem(status, now):
-        is_fencing = status["fence"] and now - status["at"] <= STALE_AFTER_S
-        return Reading(State.DEGRADED, reason=problem, facts=facts, remedy=FENCE_REMEDY if is_fencing else "")
+        has_failed_over = status["fence"] and status["fence"]["used"] and now - status["at"] <= STALE_AFTER_S
+        return Reading(State.DEGRADED, reason=problem, facts=facts, remedy=FENCE_REMEDY if has_failed_over else "")
     if recent_kill := _describe_recent_kill(status, now):
         return Reading(State.OK, reason=recent_kill, facts=facts)
     is_early_failover_enabled = status["acts"]
