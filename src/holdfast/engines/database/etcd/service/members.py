@@ -5,6 +5,7 @@ etcd-members remove OWN_URL PEER_URL      remove the member with that peer URL
 """
 
 import sys
+from base64 import b64encode
 from itertools import cycle
 
 from holdfast.host.dcs import REQUEST_ERRORS, STATUS_PATH, SendRequest
@@ -14,6 +15,7 @@ from .client import create_client
 
 # etcd refuses changes until all members have been connected for 5 s, and does not promote a learner that is behind.
 CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
+UNUSED_KEY = b64encode(b"/holdfast/unused").decode()
 
 
 def promote(send_request: SendRequest, local_url: str, voter_url: str) -> None:
@@ -29,6 +31,9 @@ def remove(send_request: SendRequest, local_url: str, peer_url: str) -> None:
     for member in send_request(local_url, "/cluster/member/list", {"linearizable": True})["members"]:
         if peer_url in member["peerURLs"]:
             send_request(local_url, "/cluster/member/remove", {"ID": member["ID"]})
+    # etcd records on disk that the removal is committed only with its next write. A last member that restarted before
+    # would wait for the removed one's vote for ever. Deleting a key that does not exist is such a write.
+    send_request(local_url, "/kv/deleterange", {"key": UNUSED_KEY})
 
 
 def main(verb: str, local_url: str, *urls: str) -> None:
