@@ -215,7 +215,8 @@ def transfer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> copying.Transfe
     shutil.copytree(source, target)
     command, backup = ("rsync", "--links", "--perms", "--times"), ("--backup", f"--backup-dir={tmp_path}/replaced")
     folders = (f"{source}/", f"{target}/")
-    return copying.Transfer(str(target), command, backup, *folders, *folders, os.environ, lambda: None, False)
+    locations = (*folders, f"{source}/", *folders)
+    return copying.Transfer(str(target), command, backup, *locations, os.environ, lambda: None, False)
 
 
 def test_a_quick_pass_copies_and_deletes_what_has_changed(transfer: copying.Transfer, tmp_path: Path) -> None:

@@ -116,11 +116,14 @@ def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster) -> N
     seconds_until(lambda: read("9/xdv") == "100\n", 120)
     time.sleep(4 * PAUSE_S)
     with ThreadPoolExecutor() as pool:
-        watch_argv = ("python3", "-c", WATCH_FOLDER, f"{CACHED_ROOT}/app/large/9", str(4 * PAUSE_S))
-        watches = [pool.submit(sites.inside, host, *watch_argv) for host in "az"]
+        watches = [
+            pool.submit(sites.inside, host, "python3", "-c", WATCH_FOLDER, f"{root}/app/large/9", str(4 * PAUSE_S))
+            for host in "az"
+            for root in (ROOT, CACHED_ROOT)
+        ]
         as_app(sites, "a", "cd large; echo new > '1/#new'")
         seconds_until(lambda: read("1/#new") == "new\n")
-    assert [watch.result() for watch in watches] == ["untouched\n"] * 2
+    assert [watch.result() for watch in watches] == ["untouched\n"] * 4
     # Not watched: before a deletion, the mirror lists the first files at both sites, to recognise an emptied source.
     as_app(sites, "a", "cd large; mv 2/xaa 3/moved")
     seconds_until(lambda: (read("2/xaa"), read("3/moved")) == ("", "1\n"))

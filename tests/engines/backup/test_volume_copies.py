@@ -114,7 +114,7 @@ def test_the_mirror_keeps_owners(folder: Path, tmp_path: Path, monkeypatch: pyte
     root, owners, first_ids = tmp_path / "standby", {NAME: APP_UID}, {NAME: FIRST_ID}
     files.make_folder(root, 0o750, 0, copying.GROUP)
     files.make_folder(root / NAME, 0o700, FIRST_ID, FIRST_ID)
-    values = {"root": folder.parent, "local_copy": folder.parent, "is_current": "true"}
+    values = {"root": folder.parent, "cached_root": folder.parent, "local_copy": folder.parent, "is_current": "true"}
     config = render("holdfast.engines.files.rsync", "rsyncd.conf.j2", owners=owners, volumes=first_ids, **values)
     (tmp_path / "rsyncd.conf").write_text(config)
     port = 20000 + os.getpid() % 9999

@@ -334,6 +334,7 @@ class SharedFolderTerms(Terms):
       to date all the while. After a failure, the caller discards what was read, and reads the mount.
     - ``cached_mount_argv``: a command for root that serves another mount of the folder until it gets SIGTERM. The
       caller appends the mount point. That mount is much faster to walk, but may show attributes a second late.
+      Unless ``check_copy_argv`` succeeds, they may be those of an outdated copy.
     - ``ports``: the TCP ports over which a mount reads and writes. Blocking them cuts a host off from the files.
     """
 

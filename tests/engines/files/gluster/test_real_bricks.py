@@ -8,6 +8,7 @@ import hashlib
 import os
 import subprocess
 import tarfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
@@ -22,7 +23,8 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File
 from holdfast.core.design.design import make_design
 from holdfast.engines.files.gluster.build import BRICK_PROGRAM, PROGRAM
-from holdfast.engines.files.rsync.build import CACHED_ROOT
+from holdfast.engines.files.gluster.service.handles import gfid_of
+from holdfast.engines.files.gluster.service.healing import HEAL_INDEX
 from holdfast.engines.files.rsync.build import FOLDER as MIRROR_FOLDER
 from holdfast.engines.files.rsync.build import PORT as MIRROR_PORT
 from holdfast.engines.files.rsync.build import SERVER as MIRROR_SERVER
@@ -304,19 +306,19 @@ def test_the_first_copy_to_a_second_site_is_loaded_and_not_sent_again(servers: S
     assert checksums(standby, FOLDER) == checksums(servers["b"], FOLDER)
 
 
-@pytest.mark.parametrize("volume_caches", ["on", "off"])
-def test_the_mirrors_mount_lists_no_size_of_an_outdated_brick(servers: Servers, volume_caches: str) -> None:
-    """Edits on the disks imitate a writer that is cut off from a's brick, while the mirror's client reaches it."""
-    # "on" is what `locking: false` sets. The last case restores the default.
-    servers["b"].shell(f"gluster volume set uploads performance.stat-prefetch {volume_caches}")
-    list_size = f"sleep 1.5; find {CACHED_ROOT}/app/old/1 -name 1 -type f -printf %s"
-    assert servers["a"].shell(list_size) == "3000"
+def test_a_pass_misses_no_change_that_the_sources_brick_lacks(servers: Servers, standby: Server) -> None:
+    """Edits on the disks imitate a writer that is cut off from a's brick, which a's own clients still reach."""
+    mirror(standby)
+    mark = f"setfattr -n trusted.afr.uploads-client-0 -v 0x{1:08x}{0:016x} 1"
+    gfid = gfid_of(f"{servers['b'].root}{BRICK}/app/old/1/1")
+    index_entry = f"{BRICK}/{HEAL_INDEX}/{gfid}"
     try:
         servers["b"].shell("gluster volume heal uploads disable")
         for host in "bc":
-            mark = f"setfattr -n trusted.afr.uploads-client-0 -v 0x{1:08x}{0:016x}"
-            servers[host].shell(f"cd {BRICK}/app/old/1; echo >> 1; {mark} 1")
-        assert servers["a"].shell(list_size) == "3001"
+            servers[host].shell(f"cd {BRICK}/app/old/1; echo >> 1; {mark}; touch {index_entry}")
+        time.sleep(1.5)
+        assert mirror(standby) == {"old/1/1"}
+        assert checksums(standby, FOLDER) == checksums(servers["b"], f"{BRICK}/app")
     finally:
         as_application(servers["b"], "rm old/1/1")
         resume_healing(servers)

@@ -144,12 +144,11 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def _cached_mount_argv(volume: str) -> tuple[str, ...]:
-    """Return a client whose kernel caches attributes for a second, as by default, but never the contents of files."""
+    """Return a client that caches attributes only in the kernel, for a second, and never the contents of files."""
     return (
         *("/usr/sbin/glusterfs", "--no-daemon", "--log-file=-", "--log-level=ERROR"),
         *("--fuse-mountopts=nodev,nosuid,noexec", "--fopen-keep-cache=off"),
-        # A listing comes from one brick, which may be outdated. Only a lookup asks all bricks.
-        *("--use-readdirp=no", f"--xlator-option={volume}-md-cache.md-cache-timeout=0"),
+        f"--xlator-option={volume}-md-cache.md-cache-timeout=0",
         *(f"--volfile-server={SOCKET}", "--volfile-server-transport=unix", f"--volfile-id={volume}"),
     )
 

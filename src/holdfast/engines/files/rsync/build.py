@@ -34,7 +34,7 @@ from holdfast.core.contract.templates import render
 PORT, CERTIFICATE_PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
-# Both services work through a mount of their own. By default the applications' mount is uncached, and slow to walk.
+# The two services have a mount of their own. By default the applications' mount is uncached, and slow to walk.
 CACHED_MOUNT, CACHED_ROOT = "holdfast-mirror-mount.service", "/srv/holdfast-mirror"
 # The TLS options for socat, which verifies the peer's certificate by default.
 TLS_OPTIONS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"

@@ -131,6 +131,7 @@ class Transfer:
     - ``command``: rsync with the options of every run.
     - ``write_options``: further options for runs that write.
     - ``source``, ``target``: the mounted folders of the other site and of this site.
+    - ``cached_source``: ``source`` through a faster mount, which is offered only while no copy there is outdated.
     - ``local_source``, ``local_target``: their copies on the hosts' own disks.
     - ``on_tick``, ``allow_empty_source``: see ``on_tick`` and ``is_first_copy`` of `mirror_folders`.
     """
@@ -140,6 +141,7 @@ class Transfer:
     write_options: tuple[str, ...]
     source: str
     target: str
+    cached_source: str
     local_source: str
     local_target: str
     environment: Mapping[str, str]
@@ -201,6 +203,7 @@ def mirror_folders(
             write_options=("--fsync", "--backup", f"--backup-dir={target_root}/{backup_folder}"),
             source=f"rsync://{source_host}/{name}/",
             target=f"{target_root}/{name}/",
+            cached_source=f"rsync://{source_host}/={name}/",
             # The rsync server offers its local copy under the folder's name with a leading "+".
             local_source=f"rsync://{source_host}/+{name}/",
             local_target=f"{settings.local_copy}/{name}/",
@@ -285,7 +288,7 @@ def _fill_spool(transfer: Transfer, spool: Path) -> bool:
     if not _has_many_files(str(spool)):
         return False
     # Take the times from the mount. Those of the local copy differ slightly, so a full pass would send all again.
-    copy(transfer.source, "--size-only", "--modify-window=-1", tolerated=PARTIAL_FAILURE_CODES)
+    copy(transfer.cached_source, "--size-only", "--modify-window=-1", tolerated=PARTIAL_FAILURE_CODES)
     # A full pass trusts these times, so the contents must not be older. The server offers its local copy only if that
     # is up to date now. A file that differs gets the present time here, and the full pass sends it again.
     copy(transfer.local_source, "--checksum", "--no-times")
@@ -305,18 +308,36 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
             # twice within two seconds.
             copied_changes = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated_paths))
             return replace(history, updated_paths=copied_changes.updated) if copied_changes else None
+    # For a small folder, the other site's check of its copies would take longer than the pass.
+    if not history or history.full_pass_duration_s >= SLOW_PASS_S:
+        transfer = _prefer_cached_source(transfer)
     started_s = time.monotonic()
-    updated_paths = _copy_all(transfer)
+    updated_paths = _copy_all(transfer) if history else _copy_all_in_one_run(transfer)
     ended_s = time.monotonic()
     return None if updated_paths is None else PassHistory(ended_s, ended_s - started_s, updated_paths)
 
 
+def _prefer_cached_source(transfer: Transfer) -> Transfer:
+    """Return the transfer with its faster source, if the other site offers that now."""
+    try:
+        _run(transfer, ("--list-only", "--exclude=*", transfer.cached_source))
+    except RsyncError:
+        return transfer
+    return replace(transfer, source=transfer.cached_source)
+
+
+def _copy_all_in_one_run(transfer: Transfer) -> frozenset[bytes] | None:
+    """Do what `_copy_all` does, for a pass that is likely to delete files.
+
+    After this site was declared lost, a second run could also overwrite the files that the first one has put aside.
+    """
+    transfer.refuse_empty_source()
+    changes = transfer.write(*FULL_PASS_OPTIONS).changes
+    return changes.updated if changes else None
+
+
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
-    if transfer.allow_empty_source:
-        # An empty source needs no check, so one run may delete too.
-        changes = transfer.write(*FULL_PASS_OPTIONS).changes
-        return changes.updated if changes else None
     # Before deleting files, we must check that the source is not empty. Most passes have nothing to delete, so rsync
     # first runs with deletions disabled. Only a nonzero exit code, which may mean that deletions were skipped, leads
     # to the check and to a second run.
