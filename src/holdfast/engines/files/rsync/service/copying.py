@@ -177,8 +177,9 @@ def mirror_folders(
     - ``is_first_copy``: this site has never had a complete copy. A source without any file is then accepted, instead
       of raising SuspectSourceError.
     """
+    # -d0 suppresses socat's warnings, which would take the place of rsync's error in messages.
     connect_command = (
-        f"socat - OPENSSL:{settings.remote_hosts[source_host]}:{settings.port},"
+        f"socat -d0 - OPENSSL:{settings.remote_hosts[source_host]}:{settings.port},"
         f"connect-timeout=3,commonname={source_host},{settings.tls_options}"
     )
     _prune_replaced(on_tick)
