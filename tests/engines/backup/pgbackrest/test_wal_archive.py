@@ -89,6 +89,20 @@ def test_a_complete_segment_without_a_status_file_is_checked_like_an_archived_on
     assert find_unqueued_segments(tmp_path) == ["000000070000000000000025", "000000070000000000000026"]
 
 
+def test_the_segment_in_which_a_timeline_was_left_is_not_archived_again(tmp_path: Path) -> None:
+    """Timeline 1 was left at the end of a segment, and timeline 2 in the middle of one. Segments have 2 MB."""
+    positions = {1: (0x0F, 0x10), 2: (0x10, 0x13, 0x14, 0x15), 3: (0x14, 0x15)}
+    (tmp_path / "archive_status").mkdir()
+    for name in (f"{timeline:08X}{number:016X}" for timeline, numbers in positions.items() for number in numbers):
+        (tmp_path / name).touch()
+        os.truncate(tmp_path / name, 2**21)
+        (tmp_path / f"archive_status/{name}.done").touch()
+    (tmp_path / "00000003.history").write_text("1\t0/2000000\tno target\n\n2\t0/2802500\tno target\n")
+    (tmp_path / "00000004.history").touch()
+    found = [f"{name[7]}/{name[-2:]}" for name in find_unqueued_segments(tmp_path)]
+    assert found == ["1/0F", "2/10", "2/13", "3/14", "3/15"]
+
+
 def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:
     silent.set()
     with pytest.raises(HostError, match="Connection"):

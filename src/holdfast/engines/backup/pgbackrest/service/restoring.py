@@ -31,7 +31,16 @@ from .engine import (
 )
 from .flags import faults_of, read_test_results
 from .listing import no_backup_reason
-from .wal import MAX_SEGMENT_NAME, SEGMENT_FOLDER, STORED_SEGMENT, find_gaps, list_folders, list_segments
+from .wal import (
+    FORK_LINE,
+    MAX_SEGMENT_NAME,
+    SEGMENT_FOLDER,
+    STORED_SEGMENT,
+    find_gaps,
+    list_folders,
+    list_segments,
+    parse_lsn,
+)
 
 # The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
 NO_BACKUP_CODES = (1, 2)
@@ -39,8 +48,6 @@ NO_BACKUP_CODES = (1, 2)
 # replays the WAL can distinguish a gap from the end of the WAL.
 ARCHIVE_END_FILE = "archive_end.json"
 HISTORY_FILE_NAME = re.compile(r"[0-9A-F]{8}\.history")
-# A line of a timeline's history file: an ancestor timeline, and the LSN at which that ancestor was left.
-FORK_LINE = re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,11 +240,6 @@ def restorable_from(backup: Info) -> float:
 def timeline_of(name: str) -> int:
     """Return the timeline in the name of a WAL segment, a WAL folder or a history file."""
     return int(name[:8], 16)
-
-
-def parse_lsn(lsn: str) -> list[int]:
-    """Parse an LSN into a comparable value."""
-    return [int(half, 16) for half in lsn.split("/")]
 
 
 def system_id_of(stanza_info: Info) -> int | None:

@@ -33,6 +33,8 @@ MAX_SEGMENT_NAME = "F" * 24
 # labels, partial segments, and files that are still being written.
 ARCHIVE_ID, SEGMENT_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
 STORED_SEGMENT = re.compile(r"([0-9A-F]{24})-[0-9a-f]{40}(\.\w+)?")
+# A line of a timeline's history file: an ancestor timeline, and the LSN at which that ancestor was left.
+FORK_LINE = re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 PARALLEL_LISTINGS = 4
 # `pgbackrest-push` leaves a marker file STANZA.REPO_NUMBER here for each repository that has missed WAL.
 MISSED_FOLDER = SPOOL / "missed"
@@ -113,9 +115,31 @@ def find_unqueued_segments(wal_folder: Path) -> list[str]:
     # Segments after a timeline's last status file are still being written, or are preallocated.
     last_by_timeline = {name[:8]: name for name in sorted(statuses) if SEGMENT.match(name)}
     segments = sorted(path.name for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name))
-    return [
+    segments = [
         name for name in segments if name <= last_by_timeline.get(name[:8], "") and statuses.get(name) != ".ready"
     ]
+    return _without_forked_segments(wal_folder, segments)
+
+
+def _without_forked_segments(wal_folder: Path, segments: Iterable[str]) -> list[str]:
+    """Leave out the segments in which, or before which, the current timeline has left theirs.
+
+    Each server has another version of such a segment. A repository rejects a second version, and the archiver would
+    retry it for ever. No restore needs it, because the next timeline's first segment repeats its valid part.
+    """
+    histories = [path for path in sorted(wal_folder.glob("*.history")) if path.stat().st_size]
+    fork_lsns = dict(FORK_LINE.findall(histories[-1].read_text(errors="replace"))) if histories else {}
+
+    def is_whole(name: str) -> bool:
+        timeline, logical_file, segment = parse_segment_name(name)
+        if not (fork_lsn := fork_lsns.get(str(timeline))):
+            return True
+        # The server removes old segments at any time.
+        with suppress(FileNotFoundError):
+            return [logical_file, (segment + 1) * (wal_folder / name).stat().st_size] <= parse_lsn(fork_lsn)
+        return False
+
+    return list(filter(is_whole, segments))
 
 
 def history_status_files(wal_folder: Path) -> list[Path]:
@@ -207,3 +231,8 @@ def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
 def parse_segment_name(name: str) -> tuple[int, int, int]:
     """Split a segment's name into timeline, logical file and segment number."""
     return int(name[:8], 16), int(name[8:16], 16), int(name[16:], 16)
+
+
+def parse_lsn(lsn: str) -> list[int]:
+    """Parse an LSN into a comparable value."""
+    return [int(half, 16) for half in lsn.split("/")]
