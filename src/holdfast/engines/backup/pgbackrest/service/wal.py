@@ -122,10 +122,10 @@ def find_unqueued_segments(wal_folder: Path) -> list[str]:
 
 
 def _without_forked_segments(wal_folder: Path, segments: Iterable[str]) -> list[str]:
-    """Leave out the segments in which, or before which, the current timeline has left theirs.
+    """Leave out the segments of former timelines that reach past the point at which the next timeline began.
 
-    Each server has another version of such a segment. A repository rejects a second version, and the archiver would
-    retry it for ever. No restore needs it, because the next timeline's first segment repeats its valid part.
+    Such a segment may differ between servers. A repository rejects a second version, and the archiver would retry it
+    for ever. No restore needs it, because the next timeline's first segment repeats its valid part.
     """
     histories = [path for path in sorted(wal_folder.glob("*.history")) if path.stat().st_size]
     fork_lsns = dict(FORK_LINE.findall(histories[-1].read_text(errors="replace"))) if histories else {}
