@@ -147,6 +147,8 @@ def test_the_old_defaults_are_replaced_under_orders(old_defaults: LabCluster, me
     assert "next patch run: Sun" in cluster.holdfast("status").stdout
     for host in cluster.hosts:
         assert cluster.inside(host, "grep", "-c", "volatile-lru", "/etc/valkey/holdfast.conf").strip() == "1"
+    # The update has turned backups on, and the first one is taken in the background.
+    assert holds_within(lambda: any(each["backups"] for each in cluster.data("backup", "list")["backups"]), 180, 2)
     cluster.holdfast("backup", "prove", "-y", timeout_s=900)
 
 
