@@ -5,13 +5,13 @@ The commit's command line runs against the imitated servers of its own tests. Se
 
 import base64
 import getpass
-import gzip
 import os
 import shutil
 import socket
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from importlib import import_module
@@ -71,25 +71,6 @@ def write_state(desk_class: Any, file: Path) -> None:
         Path("sealed", name).write_bytes(base64.b64decode(data))
 
 
-def write_export(pack_command: Any, tree: Path) -> None:
-    """Export a folder of uploads, and the recorded output of each engine's dump program."""
-    Path("export").mkdir()
-    (tree / "uploads").mkdir()
-    (tree / "uploads/photo.txt").write_text("a photo")
-    folder_class = find("holdfast.features.app_import.uploads:UploadFolder", "holdfast.moving.uploads:UploadFolder")
-    folder = folder_class(None, "uploads", lambda argv: argv)
-    argv = pack_command([folder]) if hasattr(folder, "wrap_command") else pack_command(folder, ["uploads"])
-    packed = subprocess.check_output(argv, env=os.environ | {"STATE_DIRECTORY": str(tree)})
-    Path("export/files.tar.gz").write_bytes(gzip.compress(packed))
-    make_portable = find("holdfast.features.app_export.streams:make_portable", "holdfast.moving.export:make_portable")
-    for engine, package, dump in (("postgres", "postgres", "shop.sql"), ("galera", "mariadb", "mariadb.sql")):
-        path = Path(f"export/{engine}.sql.gz").resolve()
-        path.write_bytes(gzip.compress((ROOT / "tests/data/dumps" / dump).read_bytes()))
-        if make_portable:
-            homes = (f"holdfast.engines.database.{package}", f"holdfast.components.{engine}")
-            make_portable(find(*(f"{home}.dump_loading:DUMPS" for home in homes)), path)
-
-
 def write_sample(tree: Path) -> None:
     """Fill the current directory, using the code in ``tree``."""
     sys.path[:0] = [str(tree / "src"), str(tree / "tests"), str(tree)]
@@ -103,21 +84,22 @@ def write_sample(tree: Path) -> None:
     else:
         file.write_text(CLUSTER.replace(", database: database", ""))
         write_first_state(file)
-    if pack_command := find(
-        "holdfast.features.app_export.streams:pack_command", "holdfast.moving.export:pack_command"
-    ):
-        write_export(pack_command, tree)
     if prices := find("holdfast.features.init.planning.prices:PRICES", "holdfast.design.planning.prices:PRICES"):
         Path("prices.yaml").write_text(prices)
     if (tree / "examples/plans").exists():
         shutil.copytree(tree / "examples/plans", "answers", ignore=shutil.ignore_patterns("*.md"))
 
 
-if __name__ == "__main__":
+def write_archive(commit: str, name: str, write: Callable[[Path], None]) -> None:
+    """Save what ``write`` puts into the current directory as a sample. It gets the folder with the commit's files."""
     with tempfile.TemporaryDirectory() as old_tree, tempfile.TemporaryDirectory() as sample:
-        source = subprocess.check_output(["git", "archive", sys.argv[1]], cwd=ROOT)
+        source = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
         subprocess.run(["tar", "-x", "-C", old_tree], input=source, check=True)
         os.chdir(sample)
-        write_sample(Path(old_tree))
-        target = ROOT / f"tests/data/formats/{sys.argv[1]}.tar.xz"
+        write(Path(old_tree))
+        target = ROOT / f"tests/data/formats/{name}.tar.xz"
         subprocess.run(["tar", "--numeric-owner", "--sort=name", "-cJf", target, "."], check=True)
+
+
+if __name__ == "__main__":
+    write_archive(sys.argv[1], sys.argv[1], write_sample)

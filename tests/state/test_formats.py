@@ -29,8 +29,8 @@ from tests.support.project import ROOT
 from tests.support.state import ELSEWHERE, KEY
 
 SAMPLES = ROOT / "tests/data/formats"
-COMMITS = ("95f3bafd", "e73eb711", "c03d9663", "fbc184aa", "2efef78c", "a5b5e8b3")
-SEALED, UNBOUND, WITH_LAYOUT, WITH_EXPORT = COMMITS[1:], COMMITS[1:4], COMMITS[3:], COMMITS[4:]
+COMMITS = ("95f3bafd", "e73eb711", "c03d9663", "fbc184aa", "2efef78c", "a5b5e8b3", "3460f51b")
+SEALED, UNBOUND, WITH_LAYOUT, WITH_EXPORT = COMMITS[1:], COMMITS[1:4], COMMITS[3:], COMMITS[4:6]
 
 
 @pytest.fixture
