@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from holdfast.config.errors import SpecError
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.storage import repositories
 from holdfast.config.yaml_editor import yaml_editor
 from holdfast.core.contract.member import Member
@@ -134,7 +135,7 @@ def test_a_full_cache_keeps_keys_without_expiry():
 def test_the_line_that_a_new_default_names_keeps_the_old_behaviour():
     new_defaults = find_new_defaults(build_design(SHORTEST))
     assert len(new_defaults) >= 4
-    for new_default in new_defaults:
+    for new_default in (each for each in new_defaults if each.old_line):
         document = yaml_editor().load(SHORTEST)
         path, _, value = new_default.old_line.partition(": ")
         *sections, key = path.split(".")
@@ -159,3 +160,15 @@ def test_only_the_plan_of_an_older_cluster_names_new_defaults(tmp_path):
     page = shown(plan_lines(lab.plan(), diffs=False), width=300)
     assert new_default.effect in page
     assert new_default.old_line in page
+
+
+def test_a_plan_names_only_the_defaults_that_changed_after_the_last_apply(tmp_path):
+    older, newer = NewDefault("older", "an effect", "a: b"), NewDefault("newer", "an effect", "", since=(2, 1))
+    lab = Lab(tmp_path)
+    rules = replace(lab.toys["web"].rules, new_defaults=lambda *_: (older, newer))
+    lab.toys = {**lab.toys, "web": replace(lab.toys["web"], rules=rules)}
+    lab.roles(a="leader", b="replica", c="replica")
+    lab.apply(toy_spec())
+    lab.machines["b"].ledger["design_version"] = "2.0.0"
+    assert lab.plan().new_defaults == (newer,)
+    assert "old behaviour" not in shown(plan_lines(lab.plan(), diffs=False), width=300)

@@ -108,9 +108,9 @@ def needs_pause(ledger: Mapping[str, Any]) -> bool:
     return bool(ledger["units"]) and _parse_version(ledger.get("version", "")) < (1, 1)
 
 
-def has_old_defaults(ledger: Mapping[str, Any]) -> bool:
-    """Return whether a host's last complete apply was made before version 2.0, which changed many defaults."""
-    return bool(ledger["design"]) and _parse_version(ledger.get("design_version", "")) < (2, 0)
+def was_applied_before(ledger: Mapping[str, Any], version: tuple[int, int]) -> bool:
+    """Return whether a host's last complete apply was made by a Holdfast older than ``version``."""
+    return bool(ledger["design"]) and _parse_version(ledger.get("design_version", "")) < version
 
 
 def _parse_version(version: str) -> tuple[int, ...]:

@@ -47,7 +47,7 @@ class Rules:
     - ``check_references``: returns the errors in references to secrets. Only `holdfast check` and plans fail
       on them, because `holdfast secret set` and `holdfast join` must work while a secret is missing.
     - ``weaknesses``: returns the findings in a layer that has no errors.
-    - ``new_defaults``: returns the changed defaults that apply to a layer of a cluster from before version 2.0.
+    - ``new_defaults``: returns the changed defaults that apply to a layer of a cluster of an earlier version.
     - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
     - ``files``: the user's small text files, such as certificates, as option → path. Their contents are not part of
       the design.

@@ -370,7 +370,7 @@ def find_engine_problems(spec: Spec) -> tuple[Problem, ...]:
 
 
 def find_new_defaults(design: Design) -> tuple[NewDefault, ...]:
-    """Return the defaults of version 2.0 that apply to a design, each once."""
+    """Return the changed defaults that apply to a design, each once."""
     new_defaults = (
         new_default
         for site in design.spec.by_site

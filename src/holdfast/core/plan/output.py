@@ -86,10 +86,11 @@ def step_lines(*steps: OperationStep) -> Iterator[Line]:
 
 
 def _new_default_lines(new_defaults: Iterable[NewDefault]) -> Iterator[Line]:
-    yield make_line(("Holdfast 2.0 has safer defaults, and these apply to your cluster:", "bold"))
+    yield make_line(("This version has safer defaults, and these apply to your cluster:", "bold"))
     for new_default in new_defaults:
         yield make_line("• ", (new_default.change, "bold"), f": {new_default.effect}", indent=2, hang=2)
-        yield make_line(("to keep the old behaviour: ", "dim"), new_default.old_line, indent=4, hang=2)
+        if new_default.old_line:
+            yield make_line(("to keep the old behaviour: ", "dim"), new_default.old_line, indent=4, hang=2)
     yield BLANK
 
 

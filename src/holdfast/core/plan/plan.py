@@ -31,7 +31,7 @@ from holdfast.core.contract.probes import Reading
 from holdfast.core.design.design import Design, find_new_defaults
 from holdfast.core.design.render import describe_part
 from holdfast.core.manifest import is_on_servers
-from holdfast.state.formats import has_old_defaults, needs_pause
+from holdfast.state.formats import needs_pause, was_applied_before
 
 # The key prefix of a change that stops a service which Holdfast does not manage.
 FOREIGN_KEY_PREFIX = "foreign:"
@@ -114,7 +114,7 @@ class Plan:
     - ``moves``: sentences that describe how members join and leave the cluster.
     - ``new_hosts``: the hosts that Holdfast has never changed.
     - ``unfinished``: whether an earlier command was interrupted. If so, even an empty plan must be applied.
-    - ``new_defaults``: the changed defaults that this plan brings to a cluster from before version 2.0.
+    - ``new_defaults``: the changed defaults that this plan brings to a cluster of an earlier version.
     - ``edits``: the options of the cluster file that have changed since the last apply, as phrases.
     """
 
@@ -210,7 +210,11 @@ def make_plan(
         unreachable,
         new_hosts=new_hosts,
         unfinished=unfinished,
-        new_defaults=find_new_defaults(design) if any(map(has_old_defaults, ledgers.values())) else (),
+        new_defaults=tuple(
+            new_default
+            for new_default in find_new_defaults(design)
+            if any(was_applied_before(ledger, new_default.since) for ledger in ledgers.values())
+        ),
     )
 
 
