@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from urllib.parse import urlencode
-from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
+from urllib.request import ProxyHandler, build_opener
 
 from benchmarks import page
 from benchmarks.idle import TILL, spec
@@ -56,10 +56,12 @@ def console(folder: Path) -> Iterator[Fetch]:
         try:
             assert tunnel.stderr
             told = tunnel.stderr.readline() + tunnel.stderr.readline()
-            url = re.findall(r"http://\S+", told)[0]
-            user, password = re.findall(r"user (\S+), password (\S+)", told)[0]
-            browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
-            browser.open(url, urlencode({"user": user, "password": password}).encode()).close()
+            if not (login := re.search(r"user (\S+), password (\S+).*(http://\S+)", told, re.DOTALL)):
+                raise CommandError("the console did not open")
+            user, password, url = login.groups()
+            browser = build_opener(ProxyHandler({}))
+            with browser.open(f"{url}login", urlencode({"user": user, "password": password}).encode()) as answer:
+                browser.addheaders.append(("Authorization", f"Bearer {json.load(answer)['token']}"))
             yield lambda path: browser.open(f"{url}api/{path}").read()
         finally:
             tunnel.terminate()

@@ -7,7 +7,6 @@ the limits need not be in force on this computer. A run takes about an hour and 
 import argparse
 import re
 import shutil
-import subprocess
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable
@@ -16,10 +15,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
-from urllib.parse import urlencode
-from urllib.request import HTTPCookieProcessor, build_opener
 
 from benchmarks import page
+from benchmarks.answers import console
 from benchmarks.plan import HOLDFAST, CommandError, healthy, machines_for, publish, run, say
 from benchmarks.processes import sampling_processes
 from benchmarks.sizes.cluster import DISK_GB, IDLE_APP
@@ -150,22 +148,12 @@ def flood_logs(folder: Path) -> None:
 
 def visit_console(folder: Path) -> None:
     """Log in to the web console, and request its data repeatedly, using half of the connections it accepts."""
-    with subprocess.Popen([*HOLDFAST, "show", "console"], cwd=folder, stderr=subprocess.PIPE, text=True) as tunnel:
-        try:
-            assert tunnel.stderr
-            greeting = tunnel.stderr.readline() + tunnel.stderr.readline()
-            login = re.search(r"user (\S+), password (\S+).*(http://\S+)/", greeting, re.DOTALL)
-            if not login:
-                raise CommandError("the console did not open")
-            user, password, url = login.groups()
-            browser = build_opener(HTTPCookieProcessor())
-            browser.open(f"{url}/login", urlencode({"user": user, "password": password}).encode()).close()
-            with ThreadPoolExecutor(MAX_CONNECTIONS // 2) as pool:
-                list(pool.map(lambda path: browser.open(url + path).read(), 20 * list(API_HANDLERS)))
-        except OSError as error:
-            raise CommandError(f"the console: {error}") from error
-        finally:
-            tunnel.terminate()
+    paths = [path.removeprefix("/api/") for path in API_HANDLERS]
+    try:
+        with console(folder) as fetch, ThreadPoolExecutor(MAX_CONNECTIONS // 2) as pool:
+            list(pool.map(fetch, 20 * paths))
+    except OSError as error:
+        raise CommandError(f"the console: {error}") from error
 
 
 def list_steps(folder: Path, scale: float) -> dict[str, Callable[[], None]]:

@@ -91,6 +91,7 @@ def test_a_healthy_cluster_is_shown_through_the_tunnel_and_on_the_floating_addre
         owner.check_first_screen(tmp_path / name, "#headline")
         assert "Could not be loaded" not in owner.text("main")
         assert owner.complaints() == []
+        assert owner.browser.get_cookies() == []
 
 
 def test_the_first_screen_says_why_orders_fail(shop, tunnel, owner, tmp_path):

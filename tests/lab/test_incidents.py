@@ -1,7 +1,6 @@
 """What outlasts a power cut and a move: a logout, each log line once, and all metrics; but no acknowledgement."""
 
 import json
-import re
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -50,15 +49,15 @@ class Watched:
         return "\n".join(self.cluster.inside(host, *journal, check=False) for host in "bc")
 
     def ask(self, host: str, path: str, session: str, *options: str) -> str:
-        return self.cluster.inside(host, "curl", "-s", "--cookie", session, *options, f"{CONSOLE}/{path}")
+        return self.cluster.inside(host, "curl", "-s", "--oauth2-bearer", session, *options, f"{CONSOLE}/{path}")
 
     def status_for(self, host: str, session: str) -> str:
-        return self.ask(host, "page.js", session, "-o", "/dev/null", "-w", "%{http_code}")
+        return self.ask(host, "topology.svg", session, "-o", "/dev/null", "-w", "%{http_code}")
 
     def log_in(self, host: str) -> str:
         password = json.loads(self.cluster.inside(host, "cat", "/etc/dashboard/settings.json"))["users"]["admin"]
-        argv = ("curl", "-si", "-d", "user=admin", "--data-urlencode", "password@-", f"{CONSOLE}/login")
-        return str(re.findall(r"holdfast=[^;]+", self.cluster.inside(host, *argv, stdin=password))[0])
+        argv = ("curl", "-s", "-d", "user=admin", "--data-urlencode", "password@-", f"{CONSOLE}/login")
+        return str(json.loads(self.cluster.inside(host, *argv, stdin=password))["token"])
 
     def outage(self, session: str) -> Any:
         alerts = json.loads(self.ask("c", "api/alerts", session))

@@ -1,7 +1,7 @@
-"""Uses the web console in a real browser, as its owner does."""
+"""Uses the web console in a real browser, as its owner does, and stands in for its alert servers."""
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 
@@ -9,6 +9,9 @@ from selenium import webdriver
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import WebDriverWait
+
+from holdfast.engines.metrics.dashboard.service.sources import SourceUnavailableError
+from holdfast.engines.metrics.silences import JsonObject, make_note
 
 # Width and height of what a browser shows at once.
 PHONE, DESK = (390, 700), (1440, 800)
@@ -23,6 +26,22 @@ LAYOUT = """
 """
 
 
+class AlertServers:
+    """Stores notes, as the alert servers do for all consoles."""
+
+    def __init__(self) -> None:
+        self.notes: list[JsonObject] = []
+        self.is_up = True
+
+    def silences(self) -> list[JsonObject]:
+        if not self.is_up:
+            raise SourceUnavailableError("no answer")
+        return self.notes
+
+    def add_note(self, kind: str, labels: Mapping[str, str], user: str) -> None:
+        self.silences().append({**make_note(kind, labels, user), "id": "1", "status": {"state": "active"}})
+
+
 @dataclass(frozen=True)
 class Visitor:
     """A browser with the console in it."""
@@ -31,6 +50,7 @@ class Visitor:
 
     def log_in(self, url, user, password):
         self.browser.get(url)
+        self.wait_for("form", "Log in")
         self.browser.find_element(By.NAME, "user").send_keys(user)
         self.browser.find_element(By.NAME, "password").send_keys(password + "\n")
 

@@ -1,8 +1,10 @@
 """The page: who may see it, what runs out, and what changed."""
 
+import hmac
 import json
 import socket
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
@@ -16,37 +18,21 @@ import pytest
 
 from holdfast.core.contract.hooks.monitoring import PAGE_PORT
 from holdfast.core.contract.probes import Output
-from holdfast.core.contract.templates import render
 from holdfast.core.design.design import Design
 from holdfast.engines.metrics.dashboard.build import LOCAL_PORT
-from holdfast.engines.metrics.dashboard.service.answers import alerts
+from holdfast.engines.metrics.dashboard.service.answers import API_HANDLERS, alerts
 from holdfast.engines.metrics.dashboard.service.forecast import forecast_exhaustion
 from holdfast.engines.metrics.dashboard.service.login import SESSION_LIFETIME_S, Login, Logouts
 from holdfast.engines.metrics.dashboard.service.sources import Sources, SourceUnavailableError
 from holdfast.engines.metrics.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, ConsoleServer
 from holdfast.engines.metrics.prometheus.alert_commands import read_alerts
-from holdfast.engines.metrics.silences import ACKNOWLEDGED, JsonObject, make_note
+from holdfast.engines.metrics.silences import ACKNOWLEDGED, JsonObject
 from tests.support.cluster_files import build_design
+from tests.support.console import AlertServers
 
 NOW_S = 1_800_000_000.0
 USERS = {"anna": "long and random", "ben": "another one"}
 HOUR_S = 3600.0
-
-
-class AlertServers:
-    """Stores notes, as the alert servers do for all consoles."""
-
-    def __init__(self) -> None:
-        self.notes: list[JsonObject] = []
-        self.is_up = True
-
-    def silences(self) -> list[JsonObject]:
-        if not self.is_up:
-            raise SourceUnavailableError("no answer")
-        return self.notes
-
-    def add_note(self, kind: str, labels: Mapping[str, str], user: str) -> None:
-        self.silences().append({**make_note(kind, labels, user), "id": "1", "status": {"state": "active"}})
 
 
 @dataclass
@@ -167,24 +153,35 @@ def test_the_link_of_an_alert_needs_no_login(
     assert first_line(page, b"GET /runbook HTTP/1.1\r\n\r\n") == b"HTTP/1.1 200 OK"
 
 
-def test_a_wrong_password_keeps_the_user_name_as_text(page, tmp_path, monkeypatch):
-    (tmp_path / "login.html").write_text(render("holdfast.engines.metrics.dashboard", "login.html.j2"))
-    monkeypatch.setattr(f"{ConsoleHandler.__module__}.STATIC_DIR", tmp_path)
-    monkeypatch.setattr(f"{ConsoleHandler.__module__}.WRONG_PASSWORD_DELAY_S", 0)
+def test_a_login_sets_no_cookie(page):
     with closing(HTTPConnection(*page)) as visitor:
-        visitor.request("POST", "/", 'user="><b>anna&password=secret')
+        visitor.request("POST", "/login", "user=ben&password=another+one")
         answer = visitor.getresponse()
-        form = answer.read().decode()
-    assert (answer.status, answer.getheader("Set-Cookie")) == (403, None)
-    assert 'value="&quot;&gt;&lt;b&gt;anna"' in form
-    assert "hidden" not in form
-    assert "secret" not in form
+        assert answer.getheader("Set-Cookie") is None
+        assert ConsoleHandler.login.verify_session(json.load(answer)["token"]) == "ben"
 
 
-def test_the_cookies_of_the_site_do_not_hide_the_session(page: tuple[str, int]) -> None:
+def ask(page, route, header):
+    request = f"{route} HTTP/1.1\r\nContent-Length: 0\r\n{header}\r\n\r\n"
+    return int(first_line(page, request.encode()).split()[1])
+
+
+def test_only_the_header_carries_a_session(page):
     session = ConsoleHandler.login.create_session("anna", USERS["anna"])
-    request = f'GET /nothing HTTP/1.1\r\nCookie: consent={{"ads": false}}; holdfast={session}\r\n\r\n'
-    assert first_line(page, request.encode()) == b"HTTP/1.1 404 Not Found"
+    cookie = f"Cookie: holdfast={session}"
+    routes = [f"GET {path}" for path in (*API_HANDLERS, "/topology.svg", "/nothing")]
+    for route in (*routes, "POST /api/acknowledge", "POST /api/unacknowledge"):
+        assert ask(page, route, cookie) == 401
+    ask(page, "POST /logout", cookie)
+    assert ask(page, "GET /nothing", f"Cookie: holdfast=other\r\nAuthorization: Bearer {session}") == 404
+
+
+def test_a_cookie_of_version_2_0_is_worthless(page):
+    payload = f"anna.{int(time.time()) + 600}-{'0' * 32}"
+    signature = hmac.new(b"key", f"{payload}.{USERS['anna']}".encode(), "sha256").hexdigest()
+    cookie = f"{payload}.{signature}"
+    for header in (f"Cookie: holdfast={cookie}", f"Authorization: Bearer {cookie}"):
+        assert ask(page, "GET /nothing", header) == 401
 
 
 def test_silent_visitors_keep_nobody_out(page: tuple[str, int]) -> None:

@@ -32,7 +32,7 @@ LOCAL_PORT = 8442
 FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
 CERTIFICATE, SESSION_KEY_SECRET = f"pki/{NAME}", f"{NAME}/sessions"
-STATIC_FILES = ("index.html", "login.html", "page.css", "page.js", "views.js", "charts.js")
+STATIC_FILES = ("index.html", "page.css", "login.js", "page.js", "views.js", "charts.js")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:

@@ -58,7 +58,9 @@ class Login:
     """Checks passwords and signs sessions. A session token is USER.ID.SIGNATURE, so any host can verify it."""
 
     def __init__(self, users: Mapping[str, str], key: str, logouts: Logouts) -> None:
-        self._users, self._key, self._logouts = users, key.encode(), logouts
+        self._users, self._logouts = users, logouts
+        # ``key`` itself once signed cookies, which applications received. They must not pass for tokens.
+        self._key = hmac.digest(key.encode(), b"bearer tokens", "sha256")
         # The sessions that began here since the last exchange of logouts. Only these work while no exchange does, so
         # that people can still log in, and a session that has ended elsewhere is refused.
         self._new_sessions: set[str] = set()

@@ -1,6 +1,9 @@
-"""The console's HTTP server: the login form, the page, and its data as JSON."""
+"""The console's HTTP server: the page, and its data as JSON.
 
-import html
+The page and its scripts are the same for every cluster, and need no login. All else needs the token from /login in
+the header Authorization. Cookies are neither set nor read, because browsers share them with the applications.
+"""
+
 import json
 import re
 import ssl
@@ -24,11 +27,12 @@ from .sources import Sources, SourceUnavailableError
 STATIC_DIR = Path("/usr/local/lib/holdfast/dashboard")
 LIBRARY_DIR = Path("/usr/share/javascript")
 STATIC_FILES = {
+    "/": (STATIC_DIR / "index.html", "text/html"),
+    "/login.js": (STATIC_DIR / "login.js", "text/javascript"),
     "/page.js": (STATIC_DIR / "page.js", "text/javascript"),
     "/views.js": (STATIC_DIR / "views.js", "text/javascript"),
     "/charts.js": (STATIC_DIR / "charts.js", "text/javascript"),
     "/page.css": (STATIC_DIR / "page.css", "text/css"),
-    "/topology.svg": (Path("/etc/dashboard/topology.svg"), "image/svg+xml"),
     "/bootstrap.css": (LIBRARY_DIR / "bootstrap5/css/bootstrap.min.css", "text/css"),
     "/chart.js": (LIBRARY_DIR / "chart.js/chart.min.js", "text/javascript"),
     "/annotation.js": (LIBRARY_DIR / "chartjs-plugin-annotation/chartjs-plugin-annotation.min.js", "text/javascript"),
@@ -36,19 +40,18 @@ STATIC_FILES = {
 HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'self'",
+    # For a browser, an application on another port is the same site, and would share a process with this page.
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
-RUNBOOK = Path("/etc/dashboard/runbook.html")
+RUNBOOK, TOPOLOGY = Path("/etc/dashboard/runbook.html"), Path("/etc/dashboard/topology.svg")
 RUNBOOK_HEADERS = {
     "Content-Type": "text/html; charset=utf-8",
     "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'",
 }
-COOKIE = "holdfast"
-LOGOUT_INCOMPLETE = (
-    b"You are logged out on this host. The other hosts could not be told, because no alert server answers. "
-    b"Reload this page when one is back."
-)
+LOGOUT_INCOMPLETE = "the other hosts could not be told, because no alert server answers"
 # A request body must be smaller than 100,000 bytes.
 CONTENT_LENGTH_PATTERN = re.compile(r"[0-9]{1,5}")
 WRONG_PASSWORD_DELAY_S = 1.0
@@ -113,24 +116,20 @@ class ConsoleHandler(BaseHTTPRequestHandler):
     timeout = 20.0
 
     def do_GET(self) -> None:
-        """Serve the page, its files and its data to logged-in users, and the login form to others."""
+        """Serve the page to everybody, and its data to logged-in users."""
         ConsoleHandler.last_request_s = time.monotonic()
-        url, user = urlsplit(self.path), self._authenticate()
-        if url.path in ("/page.css", "/bootstrap.css"):
+        url = urlsplit(self.path)
+        if url.path in STATIC_FILES:
             self._send_file(*STATIC_FILES[url.path])
         elif url.path == "/runbook":
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._send(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
-        elif not user and url.path == "/":
-            self._send_login_form(HTTPStatus.OK)
-        elif not user:
+        elif not self._authenticate():
             self._send(HTTPStatus.UNAUTHORIZED)
-        elif url.path == "/":
-            self._send_file(STATIC_DIR / "index.html", "text/html")
-        elif url.path in STATIC_FILES:
-            self._send_file(*STATIC_FILES[url.path])
+        elif url.path == "/topology.svg":
+            self._send_file(TOPOLOGY, "image/svg+xml")
         elif url.path in API_HANDLERS:
-            self._send_json(lambda: API_HANDLERS[url.path](self.sources, _parse_form(url.query)))
+            self._send_result(lambda: API_HANDLERS[url.path](self.sources, _parse_form(url.query)))
         else:
             self._send(HTTPStatus.NOT_FOUND)
 
@@ -144,17 +143,16 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             return
         body = self.rfile.read(int(size)).decode(errors="replace")
         is_json = self.headers.get_content_type() == "application/json"
-        # The form is sent to the page's own address, so that the browser keeps the rest of an alert's link.
-        if self.path in ("/", "/login"):
+        if self.path == "/login":
             self._log_in(_parse_form(body))
         elif self.path == "/logout":
             self._log_out()
         elif not (user := self._authenticate()):
             self._send(HTTPStatus.UNAUTHORIZED)
         elif self.path == "/api/acknowledge" and is_json:
-            self._send_json(lambda: self.sources.add_note(ACKNOWLEDGED, _parse_labels(body), user))
+            self._send_result(lambda: self.sources.add_note(ACKNOWLEDGED, _parse_labels(body), user))
         elif self.path == "/api/unacknowledge" and is_json:
-            self._send_json(lambda: self.sources.remove_notes(ACKNOWLEDGED, _parse_labels(body)))
+            self._send_result(lambda: self.sources.remove_notes(ACKNOWLEDGED, _parse_labels(body)))
         else:
             self._send(HTTPStatus.NOT_FOUND)
 
@@ -163,44 +161,30 @@ class ConsoleHandler(BaseHTTPRequestHandler):
 
     def _log_in(self, form: Mapping[str, str]) -> None:
         if session := self.login.create_session(form.get("user", ""), form.get("password", "")):
-            self._redirect_to_page(session)
+            self._send_json(HTTPStatus.OK, {"token": session})
         else:
             time.sleep(WRONG_PASSWORD_DELAY_S)
-            self._send_login_form(HTTPStatus.FORBIDDEN, form.get("user", ""))
+            self._send_json(HTTPStatus.FORBIDDEN, {"error": "wrong user or password"})
 
     def _log_out(self) -> None:
         try:
             self.login.end_session(self._read_session())
         except SourceUnavailableError:
-            self._send(HTTPStatus.BAD_GATEWAY, LOGOUT_INCOMPLETE, {"Content-Type": "text/plain"})
+            self._send_json(HTTPStatus.BAD_GATEWAY, {"error": LOGOUT_INCOMPLETE})
         else:
-            self._redirect_to_page("")
+            self._send_json(HTTPStatus.OK, {})
 
     def _authenticate(self) -> str:
         return self.login.verify_session(self._read_session())
 
     def _read_session(self) -> str:
-        # The site's own cookies arrive too. `SimpleCookie` drops all if one has a space or JSON in it.
-        cookies = (pair.strip().partition("=") for pair in self.headers.get("Cookie", "").split(";"))
-        return next((value for name, _, value in cookies if name == COOKIE), "")
-
-    def _redirect_to_page(self, session: str) -> None:
-        secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""
-        # With Strict, the link in an alert would ask for the password each time. No GET changes anything.
-        cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Lax{secure}"
-        self._send(HTTPStatus.SEE_OTHER, headers={"Location": "/", "Set-Cookie": cookie})
-
-    def _send_login_form(self, status: HTTPStatus, user: str = "") -> None:
-        text = (STATIC_DIR / "login.html").read_text()
-        if status is HTTPStatus.FORBIDDEN:
-            # The form always contains the error message, in a hidden element.
-            text = text.replace(" hidden>", ">").replace('value="" autofocus', f'value="{html.escape(user)}"')
-        self._send(status, text.encode(), {"Content-Type": "text/html"})
+        scheme, _, session = self.headers.get("Authorization", "").partition(" ")
+        return session if scheme.lower() == "bearer" else ""
 
     def _send_file(self, path: Path, content_type: str) -> None:
         self._send(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
 
-    def _send_json(self, get_payload: Callable[[], object]) -> None:
+    def _send_result(self, get_payload: Callable[[], object]) -> None:
         try:
             status, payload = HTTPStatus.OK, get_payload()
         except SourceUnavailableError as error:
@@ -209,6 +193,9 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             status, payload = HTTPStatus.BAD_REQUEST, {"error": str(error)}
         except KeyError as error:
             status, payload = HTTPStatus.BAD_REQUEST, {"error": f"{error} is unknown"}
+        self._send_json(status, payload)
+
+    def _send_json(self, status: HTTPStatus, payload: object) -> None:
         self._send(status, json.dumps(payload).encode(), {"Content-Type": "application/json"})
 
     def _send(self, status: HTTPStatus, body: bytes = b"", headers: Mapping[str, str] = HEADERS) -> None:
