@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.cluster import LabCluster, own_cluster
-from tests.support.lab.installed import from_commit, run
+from tests.support.lab.installed import BUILD, from_commit, run
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -43,13 +43,6 @@ SERVE = """
 mkdir "/run/$0" && echo "found=$0" > "/run/$0/marker"
 systemd-run --quiet --uid="$2" python3 -m http.server --directory "/run/$0" "$1"
 until (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; do sleep 0.2; done
-"""
-# Builds what has no release yet, as an apply does before it changes anything.
-BUILD = """
-import pathlib
-from holdfast.core import opening as clusters
-from holdfast.core.apply import steps as changes
-changes.build_missing_artifacts(clusters.open_cluster(pathlib.Path("cluster.yaml")))
 """
 
 

@@ -11,6 +11,13 @@ from tests.support.lab.cluster import short
 from tests.support.project import ROOT
 
 RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
+# Builds what has no release yet, as an apply does before it changes anything.
+BUILD = """
+import pathlib
+from holdfast.core import opening as clusters
+from holdfast.core.apply import steps as changes
+changes.build_missing_artifacts(clusters.open_cluster(pathlib.Path("cluster.yaml")))
+"""
 
 
 def run(folder: Path, *argv: str | Path, expect: int = 0, **variables: str) -> str:

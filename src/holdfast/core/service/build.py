@@ -45,8 +45,16 @@ DEPENDENCIES_KEPT = 3
 # The timeout of each build command. It is generous, because the operator can always cancel a build.
 TIMEOUT_S = 86400.0
 NFT_TIMEOUT_S = 60.0
-# systemd reads the build's secret variables from this file. On a command line, any user could see them.
+# The build's secret variables. On a command line, any user could see them.
 SECRETS_FILE = Path("/run/holdfast-build/given.env")
+# Executes a command with the variables of the file that systemd has opened as descriptor 3. With EnvironmentFile, the
+# programs that set up a sandbox as root would get them too, and obey one such as LD_PRELOAD.
+WITH_SECRETS = """\
+unset LISTEN_FDS LISTEN_FDNAMES LISTEN_PID LISTEN_PIDFDID
+set -a
+eval "$(/usr/bin/cat <&3 || echo exit 1)"
+exec "$@" 3<&-
+"""
 CHUNK_BYTES = 3 * 2**20
 # The shortest and longest pause between progress events. Sending an event fails if the operator has disconnected, so
 # the longest pause also limits how long a build continues after that.
@@ -331,15 +339,16 @@ def run_build_commands(
     ``sandbox`` has the last arguments of systemd-run before the command. They determine its user.
     With a ``label``, the commands are not shown, and an error has the label in their place.
     """
-    properties = [f"RootDirectory={root}", f"WorkingDirectory={folder}", f"EnvironmentFile={SECRETS_FILE}"]
+    properties = [f"RootDirectory={root}", f"WorkingDirectory={folder}", f"OpenFile={SECRETS_FILE}:secrets:read-only"]
     variables = {"LANG": "C.UTF-8", **environment, "HOME": BUILD_HOME}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
     argv += [f"--property={setting}" for setting in (*properties, *RESOURCE_PROPERTIES)]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
+    argv += [*sandbox, "/bin/sh", "-ec", WITH_SECRETS, "build"]
     for command in shell_commands:
         if not label:
             emit_event(event="note", text=command)
-        run_with_progress([*argv, *sandbox, "/bin/sh", "-ec", command], label or command)
+        run_with_progress([*argv, "/bin/sh", "-ec", command], label or command)
 
 
 def run_with_progress(argv: list[str], label: str) -> None:
