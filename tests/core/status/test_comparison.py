@@ -123,6 +123,37 @@ def test_a_scanner_with_many_addresses_is_known_by_its_misses():
     assert not judge(requests + errors + misses, step_s=15)
 
 
+STEERED = {
+    "errors": {"status": 500},
+    "refusals": {"status": 400},
+    "loops": {"status": 302, "is_loop": True},
+    "slowness": {"duration_s": 2.0},
+    "missing pages": {"status": 404},
+}
+
+
+@pytest.mark.parametrize("servers", ["abc", "a"])
+@pytest.mark.parametrize("addresses", ["1.2.3.4", "2a00:1:2:3::{}"])
+@pytest.mark.parametrize("has_others", [True, False])
+@pytest.mark.parametrize("signal", STEERED)
+def test_one_address_cannot_stop_a_release_even_if_it_was_served_before(signal, has_others, addresses, servers):
+    luck = random.Random(signal)
+
+    def steer(request, _):
+        client = (addresses.format(luck.randrange(9)), luck.choice(("browser", "phone")))
+        own = replace(request, method="POST", path=f"/own/{luck.choice('abcdefghijkl')}", client=client)
+        return replace(own, **STEERED[signal]) if is_new(own) else own
+
+    others = simulate(1, lambda request, _: request, servers, rate=1) if has_others else []
+    assert judge(simulate(0, steer, servers, rate=6) + others, step_s=WATCH_S) == set()
+
+
+def test_one_address_cannot_make_the_old_release_look_better():
+    requests = simulate(0, when(lambda request: request.path == "/search", 0.6, status=500), rate=8)
+    searches = [each for each in requests if each.path == "/search" and not is_new(each)]
+    assert judge(requests + 9 * [replace(each, status=200, client=STRANGER) for each in searches], WATCH_S) == set()
+
+
 def test_errors_on_many_rare_paths_add_up():
     def fault(request, luck):
         path = "/" + "".join(luck.choices("abcdefgh", k=8))

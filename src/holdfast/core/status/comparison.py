@@ -2,7 +2,10 @@
 
 A *route* is a method and a generalized path: "GET /order/*". The *control* is what other servers answered during the
 same time. The balancer deals requests out at random, so a scanner or a sick database hits both sides alike. Without a
-control only the *earlier* requests remain, and then the rules about clients must keep a stranger from deciding.
+control only the *earlier* requests remain.
+
+A visitor chooses their own statuses and durations, on either side, and can be served well first. So a finding is
+certain only if it is also found without the requests of any one of the addresses that weigh most in it.
 
 All functions are pure, and use only the standard library.
 """
@@ -15,8 +18,10 @@ from statistics import median
 
 from holdfast.common.grouping import group_by_key
 from holdfast.core.contract.hooks.traffic import Harm, Outcome, Request, classify_request, generalize_path, is_asset
+from holdfast.core.status.addresses import address_of, find_busiest_addresses, is_one_private_address
 
 Requests = Sequence[Request]
+ByRoute = dict[str, list[Request]]
 
 # The chance of a false finding in one comparison, for all routes together. It is low, as comparisons are repeated.
 SIGNIFICANCE = 0.001
@@ -133,19 +138,18 @@ def find_regressions(
     ``is_final`` means that no more requests will be awaited. Only then is a slowdown certain, and only then may the
     earlier requests stand in for a control that has too few.
     """
-    scanners = find_scanners([*candidate, *(control or ()), *earlier])
+    everything = [*candidate, *(control or ()), *earlier]
+    scanners, has_strangers = find_scanners(everything), not is_one_private_address(everything)
     candidates, controls, earliers = (
         _group_by_route([request for request in side if request.client not in scanners])
         for side in (candidate, control or (), earlier)
     )
-    found = list(_find_mass_loss(candidates, earliers if control is None else controls))
+    found = list(_find_mass_loss(candidates, earliers if control is None else controls, has_strangers))
     # Bonferroni's correction. Only routes on which something went wrong can give a finding, so only they count.
     test_count = sum(any(map(test, group)) for group in candidates.values() for test in _HARM_TESTS.values())
     for route, group in candidates.items():
         sides = _Sides(route, group, None if control is None else controls.get(route, ()), earliers.get(route, ()))
-        sides = sides.without_busiest_stranger()
-        results = [sides.compare(harm, SIGNIFICANCE / max(test_count, 1), is_final) for harm in _HARM_TESTS]
-        found += filter(None, (*results, sides.compare_durations(is_final)))
+        found += sides.judge(SIGNIFICANCE / max(test_count, 1), is_final, has_strangers)
     # The sum of all routes adds nothing if one of them shows the same.
     shown = {each.harm for each in found if each.is_certain and not is_sum(each.route)}
     return [each for each in found if not (is_sum(each.route) and each.harm in shown)]
@@ -169,7 +173,7 @@ def find_outdated_routes(old: Requests, new: Requests, earlier: Requests) -> lis
     return [each for each in find_new_failures(old, earlier) if works_only_on_new(each.route)]
 
 
-def _group_by_route(requests: Requests) -> dict[str, list[Request]]:
+def _group_by_route(requests: Requests) -> ByRoute:
     """Group requests by route. Each is also in the sum of its method, where errors on many rare paths add up."""
     routes = ((route_of(request), request) for request in requests)
     return group_by_key(
@@ -198,20 +202,40 @@ def find_scanners(requests: Requests) -> set[tuple[str, str]]:
     }
 
 
-def _find_mass_loss(
-    candidates: dict[str, list[Request]], references: dict[str, list[Request]]
-) -> Iterator[Regression]:
+def _find_mass_loss(candidates: ByRoute, references: ByRoute, has_strangers: bool) -> Iterator[Regression]:
     """Yield the vanished routes, if they are most of the site. A single one may have been removed on purpose."""
-    routes = [
-        route
-        for route, group in candidates.items()
-        if not is_sum(route) and not is_asset(group[0].path)
-        if route in references and all(map(is_served, references[route]))
-    ]
-    lost_routes = [route for route in routes if all(each.status == NOT_FOUND for each in candidates[route])]
-    for route in lost_routes if is_mass_loss(len(lost_routes), len(routes)) else ():
-        is_certain = sum(len(candidates[each]) for each in lost_routes) >= 4 * MIN_COUNT
-        yield Regression(route, Harm.VANISHED, f"as have {len(lost_routes)} of {len(routes)} paths", is_certain)
+    lost, total = _find_lost_routes(candidates, references)
+    if not is_mass_loss(len(lost), total):
+        return
+    samples = ([each for route in lost for each in side[route]] for side in (candidates, references))
+    doubted = find_busiest_addresses(*samples) if has_strangers else ()
+    recounts = [_find_lost_routes(candidates, references, address) for address in doubted]
+    is_certain = all(
+        is_mass_loss(len(counts), route_count) and sum(counts.values()) >= 4 * MIN_COUNT
+        for counts, route_count in ((lost, total), *recounts)
+    )
+    for route in lost:
+        yield Regression(route, Harm.VANISHED, f"as have {len(lost)} of {total} paths", is_certain)
+
+
+def _find_lost_routes(
+    candidates: ByRoute, references: ByRoute, ignored_address: str | None = None
+) -> tuple[dict[str, int], int]:
+    """Return the number of requests for each route that only the references serve, and how many routes they serve."""
+    lost, total = {}, 0
+    for route in candidates:
+        if is_sum(route) or is_asset(candidates[route][0].path):
+            continue
+        own, usual = (_without(side.get(route, ()), ignored_address) for side in (candidates, references))
+        if own and usual and all(map(is_served, usual)):
+            total += 1
+            if all(each.status == NOT_FOUND for each in own):
+                lost[route] = len(own)
+    return lost, total
+
+
+def _without(requests: Requests, address: str | None) -> Requests:
+    return [request for request in requests if address_of(request) != address]
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,12 +260,35 @@ class _Sides:
         """The clients that the other servers have served well. All others are strangers."""
         return {request.client for request in self.all_others if is_served(request)}
 
+    def judge(self, significance: float, is_final: bool, has_strangers: bool) -> list[Regression]:
+        """Return the harms of this route. One that depends on a single address is not certain."""
+        found = self.without_busiest_stranger().find_harms(significance, is_final)
+        certain = {each.harm for each in found if each.is_certain}
+        unserved = (request for request in self.candidate if not is_served(request))
+        samples = (self.candidate, unserved, self.control or (), self.earlier)
+        for address in find_busiest_addresses(*samples) if certain and has_strangers else ():
+            control = None if self.control is None else _without(self.control, address)
+            others = _Sides(self.route, _without(self.candidate, address), control, _without(self.earlier, address))
+            confirmed = others.find_certain_harms(significance, is_final)
+            if not certain <= confirmed:
+                # A second address is left out only now, because a small crowd cannot spare it.
+                confirmed |= others.without_busiest_stranger().find_certain_harms(significance, is_final)
+            certain &= confirmed
+        return [replace(each, is_certain=each.harm in certain) for each in found]
+
+    def find_certain_harms(self, significance: float, is_final: bool) -> set[Harm]:
+        return {each.harm for each in self.find_harms(significance, is_final) if each.is_certain}
+
+    def find_harms(self, significance: float, is_final: bool) -> list[Regression]:
+        results = [self.compare(harm, significance, is_final) for harm in _HARM_TESTS]
+        return list(filter(None, (*results, self.compare_durations(is_final))))
+
     def without_busiest_stranger(self) -> "_Sides":
-        """Leave out one address, so that no single stranger can tip the scales."""
+        """Leave out one address, whose requests could raise a suspicion, or drown the harm of others."""
         regulars = self.regulars
-        counts = Counter(request.client[0] for request in self.candidate if request.client not in regulars)
+        counts = Counter(address_of(request) for request in self.candidate if request.client not in regulars)
         busiest = max(counts, key=counts.__getitem__, default=None)
-        remaining = [each for each in self.candidate if each.client in regulars or each.client[0] != busiest]
+        remaining = [each for each in self.candidate if each.client in regulars or address_of(each) != busiest]
         return replace(self, candidate=remaining)
 
     def compare(self, harm: Harm, significance: float, is_final: bool) -> Regression | None:
@@ -299,8 +346,8 @@ class _Sides:
         regulars, victims = self.regulars, {request.client for request in affected}
         spared = [each.client for each in self.candidate if each.client not in victims and is_served(each)]
         # Count addresses, because a client can make up any number of names for its program.
-        regular_count = len({address for address, _ in victims & regulars})
-        is_crowd = len({address for address, _ in victims}) >= MIN_COUNT
+        regular_count = len({address_of(request) for request in affected if request.client in regulars})
+        is_crowd = len(set(map(address_of, affected))) >= MIN_COUNT
         if regular_count:
             return regular_count > 1 or is_crowd or len(spared) < MIN_COUNT
         return is_crowd and sum(client in regulars for client in spared) < MIN_COUNT
