@@ -6,8 +6,11 @@ from threading import Thread
 import pytest
 
 from holdfast.core.contract.hooks.inspection import Strength
+from holdfast.core.contract.member import Member
 from holdfast.engines.app.inspection import read_answers
+from holdfast.engines.app.probes import inspections
 from holdfast.engines.app.service.answers import collect, examine_files
+from tests.support.guarded_site import OPEN_PATHS, guarded_site
 
 REDIRECTS = {
     "/plain": "http://shop.test/plain",
@@ -70,6 +73,16 @@ def test_a_redirect_that_sets_a_cookie_is_no_loop_and_a_page_no_suspect(port):
     answer = collect(["/cookie", "/"], "https://shop.test/", [], "127.0.0.1", port, None)
     assert [visit["ending"] for visit in answer["visits"]] == ["page", "page"]
     assert all(suspect.strength < Strength.DECISIVE for suspect in read_answers(answer, "shop", "a").suspects)
+
+
+@pytest.mark.slow
+def test_no_url_or_hop_passes_the_rules_of_the_edge():
+    with guarded_site() as site:
+        calls = (inspection.collect for inspection in inspections(site.design.contexts[Member("app", "a")]))
+        (options,) = (call.options for call in calls if "urls" in call.options)
+        answer = collect(**{**options, "urls": site.entrances, "address": "127.0.0.1", "port": site.port})
+    assert site.seen == set(OPEN_PATHS)
+    assert {visit["ending"] for visit in answer["visits"]} == {"page"}
 
 
 @pytest.mark.parametrize(

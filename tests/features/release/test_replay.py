@@ -14,6 +14,7 @@ from holdfast.core.status.traffic import run_collectors
 from holdfast.features.release import replayer
 from holdfast.features.release.replay import (
     MAX_PAGES,
+    answers_in_log,
     choose_pages,
     complete_from_log,
     describe_removed_pages,
@@ -23,6 +24,7 @@ from holdfast.features.release.replay import (
 from holdfast.features.release.replayer import ROUNDS, Replayer
 from holdfast.features.release.service.replay import Answer, collect
 from holdfast.ssh.local import LocalWire
+from tests.support.guarded_site import OPEN_PATHS, guarded_site
 
 HOME, GOOD, GONE = "shop.test/", Answer(200, 0.02), Answer(404, 0.01)
 VISIT = Request(0, "GET", "shop.test", "/", 200, 0.02, ("192.0.2.1", "browser"), "a", is_anonymous=True)
@@ -51,6 +53,26 @@ def test_one_kind_of_page_does_not_crowd_out_the_others():
     posts = [replace(VISIT, path=f"/blog/{'a' * length}/") for length in range(1, 60)] * 2
     pages = choose_pages([*products, *posts, replace(VISIT, path="/contact")], HOME)
     assert (len(pages), pages[3]) == (MAX_PAGES, "shop.test/contact")
+
+
+def visit_from(address, path="/", **changes):
+    return replace(VISIT, path=path, client=(address, f"browser at {path}"), **changes)
+
+
+@pytest.mark.parametrize("addresses", [["1.2.3.4"], ["1.2.3.4", "::ffff:1.2.3.4"], ["2a00:1::1", "2a00:1::2"]])
+def test_a_page_that_only_one_address_got_is_not_replayed(addresses):
+    own = [visit_from(address, path) for address in addresses for path in ("/own", "/own.js")] * 50
+    others = [visit_from(address, "/cart") for address in ("192.0.2.1", "192.0.2.2")]
+    with_login = visit_from("192.0.2.1", "/own", is_anonymous=False)
+    assert choose_pages([*own, *others, with_login], HOME) == [HOME, "shop.test/cart"]
+    assert choose_pages(own, HOME) == [HOME]
+
+
+def test_one_address_does_not_say_how_the_old_release_answered():
+    slow, quick = visit_from("192.0.2.1", duration_s=0.9), visit_from("1.2.3.4", duration_s=0.001)
+    assert answers_in_log([replace(slow, status=404), quick], [HOME]) == {}
+    assert answers_in_log([slow, quick], [HOME]) == {HOME: Answer(200, 0.9)}
+    assert complete_from_log({HOME: Answer(200, 1)}, [slow, quick], [HOME], "a") == {HOME: Answer(200, 0.9)}
 
 
 def harms(new, old):
@@ -199,6 +221,15 @@ def test_the_replay_stays_within_the_application():
     assert paths == {"", "main.js?v=1", "ping", "pong", "away", "greet", "lost.css"}
     assert {path for _, path, cookie in server.seen if cookie} == {"/app/ping", "/app/pong", "/app/greet"}
     assert collect(pages[:1], 60, other_prefixes=[], **site)["answers"][pages[0]]["status"] == 0
+
+
+@pytest.mark.slow
+def test_no_page_hop_or_asset_passes_the_rules_of_the_edge():
+    with guarded_site() as site:
+        options = {**Replayer.of(site.design, "app").options, "address": "127.0.0.1", "port": site.port}
+        answers = collect([f"shop.test{path}" for path in site.entrances], 60, **options)["answers"]
+    assert site.seen == {*OPEN_PATHS, "/open.js"}
+    assert all(Answer(**fields).is_served for fields in answers.values())
 
 
 def test_the_log_fills_gaps_and_corrects_a_slow_answer_of_the_same_host():

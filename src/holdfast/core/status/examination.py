@@ -12,7 +12,8 @@ from functools import partial
 
 from holdfast.core.contract.hooks.inspection import Observation, Place, Scope, Stage, Suspect
 from holdfast.core.contract.hooks.log_templates import Severity, extract_message, mask_secrets, mask_values
-from holdfast.core.contract.hooks.traffic import ACTION_PATH, Outcome, Traffic
+from holdfast.core.contract.hooks.traffic import Outcome, Traffic
+from holdfast.core.contract.hooks.visits import may_visit
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Answer, Call, Reading
 from holdfast.host.probe_runner import load_function
@@ -103,7 +104,8 @@ def list_urls(traffic: Iterable[Traffic]) -> dict[str, list[str]]:
         paths = [route.removeprefix("GET ") for route in routes if route.startswith("GET /")]
         examples = [each.example_url for each in application.problems if each.as_trouble().outcome in outcomes]
         # The log has "***" in place of a token.
-        harmless = (url for url in (*examples, *paths) if url and "*" not in url and not ACTION_PATH.search(url))
+        complete = (url for url in (*examples, *paths) if url and "*" not in url)
+        harmless = (url for url in complete if may_visit(url.removeprefix("https://")))
         urls[application.application] = list(harmless)[:_MAX_URLS]
     return urls
 

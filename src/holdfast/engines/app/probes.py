@@ -6,6 +6,7 @@ from functools import partial
 
 from holdfast.config.spec import Layer
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.guards import list_guards
 from holdfast.core.contract.hooks.inspection import Inspection, Stage
 from holdfast.core.contract.hooks.site_state import IN_CHARGE
 from holdfast.core.contract.probes import (
@@ -161,6 +162,7 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
         "address": context.host.address,
         "port": port_of(layer),
         "files": files if options.php or options.static else None,
+        "guards": list_guards(context.spec, options.metrics),
     }
     services = _name_services(context)
     calls = [

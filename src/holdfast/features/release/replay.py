@@ -2,12 +2,14 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from posixpath import dirname
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import ACTION_PATH, Harm, Request, generalize_path, is_asset
+from holdfast.core.contract.hooks.traffic import Harm, Request, generalize_path, is_asset
+from holdfast.core.contract.hooks.visits import may_visit
+from holdfast.core.status.addresses import address_of, is_one_private_address
 from holdfast.core.status.comparison import MIN_COUNT, NOT_FOUND, Regression, is_mass_loss, slowdown_limit_s
 from holdfast.features.release.service.replay import NO_ANSWER, REQUEST_TIMEOUT_S, Answer
 
@@ -21,10 +23,16 @@ _LOST_STATUSES = (401, 403, NOT_FOUND)
 
 
 def choose_pages(requests: Sequence[Request], home: str) -> list[str]:
-    """Return the home page, and a varied sample of what anonymous visitors got, the most popular pages first."""
+    """Return the home page, and a varied sample of what anonymous visitors got, the most popular pages first.
+
+    A page that only one address got is left out. It may be an attack, which the new release refuses or fails on.
+    """
     visits = group_by_key((_page_of(request), request) for request in requests if _is_replayable(request))
+    quorum = _count_needed_addresses(requests)
+    address_counts = {page: len(set(map(address_of, visits[page]))) for page in visits}
     by_popularity = sorted(
-        visits, key=lambda page: (-len({request.client for request in visits[page]}), -len(visits[page]), page)
+        (page for page in visits if address_counts[page] >= quorum),
+        key=lambda page: (-address_counts[page], -len(visits[page]), page),
     )
     # Each kind of page gets a turn before any gets a second one. Pages in one folder are mostly of one kind.
     turns: Counter[str] = Counter()
@@ -39,9 +47,14 @@ def choose_pages(requests: Sequence[Request], home: str) -> list[str]:
     return pages[:MAX_PAGES] + [page for page in ordered if is_asset(page)][:MAX_ASSETS]
 
 
+def _count_needed_addresses(requests: Sequence[Request]) -> int:
+    """Return how many addresses must agree before the log is believed about a page."""
+    return 1 if is_one_private_address(requests) else 2
+
+
 def _is_replayable(request: Request) -> bool:
     is_page = request.status in (200, 301, 302, 304, 307, 308) and request.duration_s < REQUEST_TIMEOUT_S
-    is_harmless = request.is_anonymous and not ACTION_PATH.search(request.path)
+    is_harmless = request.is_anonymous and may_visit(_page_of(request))
     return (
         is_page and is_harmless and request.path.startswith("/") and bool(_COMPLETE_PAGE.fullmatch(_page_of(request)))
     )
@@ -49,23 +62,34 @@ def _is_replayable(request: Request) -> bool:
 
 def answers_in_log(requests: Sequence[Request], pages: Sequence[str]) -> Answers:
     """Return the last answers that visitors got. They stand in for a release that no server runs any more."""
-    logged = {
-        _page_of(each): Answer(each.status, each.duration_s) for each in requests if each.is_anonymous and each.server
+    logged = {(_page_of(each), address_of(each)): each for each in requests if each.is_anonymous and each.server}
+    last_statuses = {_page_of(each): each.status for each in requests if each.is_anonymous and each.server}
+    durations_s = _find_best_durations(logged.values(), _count_needed_addresses(requests))
+    return {
+        page: Answer(200, durations_s[page]) for page in pages if page in durations_s and last_statuses[page] == 200
     }
-    return {page: logged[page] for page in pages if page in logged and logged[page].status == 200}
 
 
 def complete_from_log(answers: Answers, requests: Sequence[Request], pages: Sequence[str], host: str) -> Answers:
     """Add the pages for which a slow site left no time, and replace durations that a busy moment has inflated."""
-    durations_s = group_by_key(
-        (_page_of(request), request.duration_s)
-        for request in requests
-        if request.is_anonymous and request.server == host and request.status == 200
-    )
+    own_requests = (request for request in requests if request.is_anonymous and request.server == host)
+    durations_s = _find_best_durations(own_requests, _count_needed_addresses(requests))
     return {
-        page: replace(answer, duration_s=min([answer.duration_s, *durations_s.get(page, ())]))
+        page: replace(answer, duration_s=min(answer.duration_s, durations_s.get(page, answer.duration_s)))
         for page, answer in {**answers_in_log(requests, pages), **answers}.items()
     }
+
+
+def _find_best_durations(requests: Iterable[Request], quorum: int) -> dict[str, float]:
+    """Return, by page, the shortest time within which ``quorum`` addresses got it."""
+    addresses: dict[str, set[str]] = {}
+    durations_s: dict[str, float] = {}
+    for request in sorted((each for each in requests if each.status == 200), key=lambda each: each.duration_s):
+        page = _page_of(request)
+        addresses.setdefault(page, set()).add(address_of(request))
+        if len(addresses[page]) >= quorum:
+            durations_s.setdefault(page, request.duration_s)
+    return durations_s
 
 
 def find_worse_pages(new: Answers, old: Answers, home: str) -> dict[str, Regression]:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.core.context import RunContext
+from holdfast.core.contract.guards import list_guards
 from holdfast.core.contract.hooks.log_templates import extract_message
 from holdfast.core.contract.hooks.logs import LogQuery
 from holdfast.core.contract.hooks.traffic import Harm
@@ -55,7 +56,8 @@ class Replayer:
         paths = {other.path for other, _ in applications.values() if _may_share_domain(other, terms)}
         other_prefixes = sorted(path for path in paths if path.startswith(f"{terms.path}/"))
         options = {"port": port, "domains": terms.domains, "prefix": terms.path, "other_prefixes": other_prefixes}
-        return cls(f"{terms.health_host}{terms.path}/", options)
+        home, guards = f"{terms.health_host}{terms.path}/", list_guards(design.spec, terms.private_path)
+        return cls(home, {**options, "guards": guards, "home": home})
 
     def on_port(self, port: int) -> "Replayer":
         """Return the replayer for a copy of the application that listens on another port."""

@@ -37,11 +37,6 @@ _NOTABLE_PAUSE_S = 12
 # A path segment with a digit, @ or % usually identifies a record or a person. API versions such as /v1/ do not.
 _VARIABLE_SEGMENT = re.compile(r"(?<=/)(?!v\d/)[^/]*[\d@%][^/]*")
 _ASSET = re.compile(r"\.(css|m?js|map|wasm|woff2?|[ot]tf|eot|png|jpe?g|gif|svg|ico|webp|avif)(\?|$)", re.IGNORECASE)
-# A GET should change nothing, but paths with these words often do, or have a short token.
-ACTION_PATH = re.compile(
-    r"(?<![a-z])(activate|cancel|confirm|cron|delete|invite|log-?out|purge|remove|sign-?out|unsubscribe|verify)(?![a-z])",
-    re.IGNORECASE,
-)
 
 
 class Outcome(StrEnum):

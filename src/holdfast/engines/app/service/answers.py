@@ -1,6 +1,6 @@
 """Find out why an application redirects or refuses visitors: request their URLs again, and look at its files.
 
-Only the application's own socket is contacted, wherever it redirects to.
+Only the application's own socket is contacted, wherever it redirects to, and only for URLs that `may_visit` allows.
 """
 
 import os
@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urljoin, urlsplit
 
+from holdfast.core.contract.hooks.visits import Guard, may_visit
 from holdfast.engines.app.htaccess import Line, parse_directives
 from holdfast.host.activity import unit_processes
 from holdfast.host.collectors import request_http
@@ -25,18 +26,24 @@ _REDIRECTING = re.compile(r"(?i)Redirect|RewriteRule\s.*[\[,]R(=3\d\d)?[,\]]")
 
 
 def collect(
-    urls: Sequence[str], home: str, domains: Sequence[str], address: str, port: int, files: Data | None
+    urls: Sequence[str],
+    home: str,
+    domains: Sequence[str],
+    address: str,
+    port: int,
+    files: Data | None,
+    guards: Sequence[Guard] = (),
 ) -> Data:
     """Return the ``visits`` that `read_answers` in `../inspection.py` interprets.
 
     ``home`` is the application's first page. ``files`` has the ``root`` of its documents, and its ``unit`` and
-    ``user``, if Holdfast's web server serves it.
+    ``user``, if Holdfast's web server serves it. ``guards`` are the places that the edge closes.
     """
     visits = []
     # The standby of an application that runs on one host does not listen.
     with suppress(HostError):
         for url in dict.fromkeys(urljoin(home, url) for url in urls):
-            visits.append(_visit(url, urlsplit(home).path, domains, address, port))
+            visits.append(_visit(url, home, domains, address, port, guards))
     if files and visits and (pids := unit_processes([files["unit"]])):
         # See the files as the web server does: with its mounts, and no more rights. Each collector is a process.
         user = pwd.getpwnam(files["user"])
@@ -51,7 +58,7 @@ def collect(
     return {"visits": visits}
 
 
-def _visit(url: str, prefix: str, domains: Sequence[str], address: str, port: int) -> Data:
+def _visit(url: str, home: str, domains: Sequence[str], address: str, port: int, guards: Sequence[Guard]) -> Data:
     """Follow a URL's redirects as a browser does, until they end, leave the application, or go round."""
     chain, cookies, own_names = [url], dict[str, str](), (urlsplit(url).netloc, *domains)
     visit = {"chain": chain, "status": 0, "title": "", "ending": "loop"}
@@ -60,16 +67,18 @@ def _visit(url: str, prefix: str, domains: Sequence[str], address: str, port: in
         parts = urlsplit(chain[-1])
         if not any(fnmatchcase(parts.netloc.removesuffix(":443"), name.removesuffix(":443")) for name in own_names):
             return visit | {"ending": "other site"}
-        if not f"{parts.path}/".startswith(prefix):
+        if not f"{parts.path}/".startswith(urlsplit(home).path):
             return visit | {"ending": "page"}
         if parts.scheme == "http":
             # The edge does this.
             chain.append(parts._replace(scheme="https").geturl())
             continue
+        page = parts.netloc + (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        if f"https://{page}" != home and not may_visit(page, guards):
+            return visit | {"ending": "page"}
         headers = {"Host": parts.netloc, "X-Forwarded-Host": parts.netloc, "X-Forwarded-Proto": "https"}
         headers |= {"Cookie": "; ".join(cookies.values())} if cookies else {}
-        local_url = parts._replace(scheme="http", netloc=f"{address}:{port}", path=parts.path or "/").geturl()
-        response = request_http(local_url, headers)
+        response = request_http(f"http://{address}:{port}{page.removeprefix(parts.netloc)}", headers)
         visit["status"] = response["status"]
         if cookie := response["headers"].get("set-cookie"):
             cookies[cookie.partition("=")[0]] = cookie.partition(";")[0]

@@ -1,7 +1,7 @@
 """Request pages from the application on this host, as an anonymous visitor's browser would through the edge.
 
 A page is named by its domain and path: "example.org/cart". Only the application's own address is contacted,
-wherever a page links or redirects to.
+wherever a page links or redirects to, and only for pages that `may_visit` allows.
 """
 
 import http.client
@@ -16,6 +16,8 @@ from string import punctuation
 from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
 from uuid import uuid4
+
+from holdfast.core.contract.hooks.visits import Guard, may_visit
 
 REQUEST_TIMEOUT_S = 5.0
 # The status of a request that got no response.
@@ -90,9 +92,15 @@ class _Site:
     domains: Sequence[str]
     prefix: str
     other_prefixes: Sequence[str]
+    guards: Sequence[Guard] = ()
+    home: str = ""
+
+    def allows(self, page: str) -> bool:
+        """Return whether a page may be requested. The home page always may, because no visitor has chosen it."""
+        return page == self.home or may_visit(page, self.guards)
 
     def resolve(self, page: str, *references: str) -> str:
-        """Return the page to which references lead, one after the other; "" if the application does not serve it."""
+        """Return the page to which references lead, one after the other; "" if it is not for the replay."""
         with suppress(ValueError):
             url = f"https://{page}"
             for reference in references:
@@ -105,7 +113,8 @@ class _Site:
             )
             is_own_path = f"{path}/".startswith(f"{self.prefix}/")
             if is_own_domain and is_own_path and not any(f"{path}/".startswith(f"{p}/") for p in self.other_prefixes):
-                return parts.netloc + quote(path + query, safe=punctuation, errors="replace")
+                target = parts.netloc + quote(path + query, safe=punctuation, errors="replace")
+                return target if self.allows(target) else ""
         return ""
 
     def request(self, page: str, cookie: str) -> tuple[http.client.HTTPResponse, bytes]:
@@ -159,11 +168,11 @@ class _Site:
 def collect(pages: Sequence[str], limit_s: float, asset_limit: int = _MAX_ASSETS, **site: Any) -> dict[str, Any]:
     """Return the fields of the `Answer` for each page and for their assets, as far as ``limit_s`` allows.
 
-    ``site`` has the application's ``address``, ``port`` and ``domains``, the ``prefix`` of its paths, and the
-    ``other_prefixes`` below it that belong to other applications.
+    ``site`` has the application's ``address``, ``port`` and ``domains``, the ``prefix`` of its paths, the
+    ``other_prefixes`` below it that belong to other applications, the edge's ``guards``, and its ``home`` page.
     """
     application, started_s = _Site(**site), time.monotonic()
-    waiting, known = deque(pages), set(pages)
+    waiting, known = deque(filter(application.allows, pages)), set(pages)
     answers: dict[str, Answer] = {}
     while waiting and time.monotonic() - started_s < limit_s:
         page = waiting.popleft()
