@@ -1,7 +1,7 @@
 """dashboard: the web console, which shows whether customers are served, why not, and alerts, charts and logs."""
 
-from holdfast.core.contract.component import Component, Monitoring
-from holdfast.engines.metrics.dashboard.build import build, declare, list_members, place, web_console
+from holdfast.core.contract.component import Component, Monitoring, Rules
+from holdfast.engines.metrics.dashboard.build import build, declare, list_members, new_defaults, place, web_console
 from holdfast.engines.metrics.dashboard.probes import probes
 
 component = Component(
@@ -9,6 +9,7 @@ component = Component(
     purpose="shows the cluster's health on one page",
     beside_kind="metrics",
     vital=False,
+    rules=Rules(new_defaults=new_defaults),
     place=place,
     declare=declare,
     build=build,

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict
 
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.spec import Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Need, Neighbour, Offer
 from holdfast.core.contract.hooks.monitoring import PAGE_PORT, MetricsTerms, MonitoringOptions, Page, WebConsole
@@ -42,6 +43,11 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """
     edges = (host for edge in spec.of_kind("edge") for host in edge.hosts)
     return tuple(sorted({*spec.choose_pair(layer.hosts), *edges})) if layer.hosts else ()
+
+
+def new_defaults(_spec: Spec, _layer: Layer) -> Iterable[NewDefault]:
+    """Yield what users notice of the console's new login."""
+    yield NewDefault("the console's login uses no cookie", "everybody must log in again", "", since=(2, 1))
 
 
 def page_of(layer: Layer) -> Page:
