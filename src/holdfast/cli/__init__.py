@@ -3,6 +3,8 @@
 import atexit
 import gc
 import signal
+import sys
+import traceback
 from typing import Annotated
 
 import typer
@@ -11,6 +13,8 @@ from holdfast import __version__
 from holdfast.cli.dispatch import VerbGroup
 from holdfast.cli.encoding import use_utf8
 from holdfast.cli.ownership import files_owned_by_user
+from holdfast.cli.terminal import show_plain
+from holdfast.common.errors import Exit
 
 app = typer.Typer(
     name="holdfast",
@@ -23,7 +27,7 @@ app = typer.Typer(
 
 def _print_version(requested: bool) -> None:
     if requested:
-        typer.echo(f"holdfast {__version__}")
+        show_plain(f"holdfast {__version__}")
         raise typer.Exit
 
 
@@ -47,4 +51,9 @@ def main() -> None:
     # Skip the garbage collection at exit. It would visit every module, and cost another tenth of the run time.
     atexit.register(gc.freeze)
     with files_owned_by_user():
-        app()
+        try:
+            app()
+        except Exception:
+            # Python would print the error's text with its control characters.
+            show_plain(traceback.format_exc(), end="", to_stderr=True)
+            sys.exit(Exit.ERROR)

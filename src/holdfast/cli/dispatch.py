@@ -18,6 +18,7 @@ from typer.core import TyperCommand, TyperGroup
 from holdfast.cli.aliases import FORMER_COMMANDS, SHORTCUTS
 from holdfast.cli.options import report_error
 from holdfast.cli.ownership import STATE_FOLDER
+from holdfast.cli.terminal import strip_control_chars
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, all_verbs
 from holdfast.common.errors import KnownError, StoppedError, UsageError
 
@@ -82,6 +83,10 @@ class VerbGroup(TyperGroup):
             verb = all_verbs().get(ctx.invoked_subcommand)
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
+        except typer.TyperException as error:
+            # Typer prints this itself. It may quote an argument, such as a file's name that the shell has expanded.
+            error.message = strip_control_chars(error.message)
+            raise
         except BrokenPipeError:
             raise
         except UnicodeError as error:

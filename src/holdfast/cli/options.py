@@ -11,7 +11,7 @@ from typing import Annotated, Any
 import typer
 from rich.console import RenderableType
 
-from holdfast.cli.terminal import print_error, say, show, stderr_console
+from holdfast.cli.terminal import escape_control_chars, print_error, say, show, show_plain, stderr_console
 from holdfast.common.errors import Exit, KnownError, UsageError
 
 _FILE_HELP = "The cluster file, or - for standard input."
@@ -103,7 +103,7 @@ def print_json(data: object) -> None:
     """Print ``data`` as JSON on stdout."""
     # Escape non-ASCII characters unless stdout is UTF-8. A JSON parser restores them from the escapes.
     ascii_only = sys.stdout.encoding.lower().replace("-", "") != "utf8"
-    sys.stdout.write(json.dumps(data, indent=2, ensure_ascii=ascii_only) + "\n")
+    show_plain(escape_control_chars(json.dumps(data, indent=2, ensure_ascii=ascii_only)))
 
 
 def report_error(error: KnownError | OSError, context: typer.Context) -> typer.Exit:

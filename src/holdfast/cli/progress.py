@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Self, TextIO
 
+from holdfast.cli.terminal import strip_control_chars
 from holdfast.common.progress import format_decimal_size, format_time_left
 
 # Without a terminal, the live line is printed as a plain line at this interval.
@@ -32,14 +33,14 @@ class Progress:
 
     def say(self, text: str) -> None:
         """Print a permanent message."""
-        self._write(f"{self._erase_sequence()}{text}\n")
+        self._write(f"{self._erase_sequence()}{strip_control_chars(text)}\n")
         self._has_live_line = False
         self._printed_at_s = self.clock()
 
     def live(self, text: str) -> None:
         """Replace the live line. Without a terminal, print a plain line at most every PLAIN_LINE_INTERVAL_S."""
         if self.stream.isatty():
-            self._write(self._erase_sequence() + text[: shutil.get_terminal_size().columns - 1])
+            self._write(self._erase_sequence() + strip_control_chars(text)[: shutil.get_terminal_size().columns - 1])
             self._has_live_line = True
         elif self.clock() - self._printed_at_s >= PLAIN_LINE_INTERVAL_S:
             self.say(text)

@@ -1,46 +1,71 @@
-"""The operator's terminal: results on stdout, messages on stderr, and prompts."""
+"""The operator's terminal: results on stdout, messages on stderr, and prompts.
+
+All output passes through this module, which removes control characters: any text may quote a project or a server.
+"""
 
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 import typer
-from rich.console import Console, RenderableType
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.segment import Segment
 
 from holdfast.common.errors import KnownError, StoppedError
 from holdfast.common.event import Event
 
-stdout_console = Console()
-stderr_console = Console(stderr=True, highlight=False)
 # The ANSI escape sequences that move the cursor up one line and erase that line.
 _ERASE_PREVIOUS_LINE = "\x1b[1A\x1b[2K"
-_CONTROL_CHARS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+# C0 and C1 but for newline and tab, Unicode's line separators, and the marks that reorder text from right to left.
+_CONTROL_CHARS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u206f]")
 
 
 def strip_control_chars(text: str) -> str:
-    """Remove control characters except newline and tab: text quoted from servers must not control the terminal."""
+    """Remove control characters except newline and tab."""
     return _CONTROL_CHARS.sub("", text)
 
 
+def escape_control_chars(json_text: str) -> str:
+    """Return JSON with escapes in place of the control characters that it may contain as they are."""
+    return _CONTROL_CHARS.sub(lambda match: f"\\u{ord(match[0]):04x}", json_text)
+
+
+class _CleanConsole(Console):
+    """A console on which only styles and rich's own cursor movements become escape sequences."""
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        for segment in super().render(renderable, options):
+            yield segment if segment.control else Segment(strip_control_chars(segment.text), segment.style)
+
+
+stdout_console = _CleanConsole(markup=False, emoji=False, highlight=False)
+stderr_console = _CleanConsole(markup=False, emoji=False, highlight=False, stderr=True)
+
+
 def print_error(text: str) -> None:
-    """Print an error on stderr, without interpreting markup."""
-    stderr_console.print(strip_control_chars(text), style="red", markup=False, soft_wrap=True)
+    """Print an error on stderr."""
+    stderr_console.print(text, style="red", soft_wrap=True)
 
 
 def say(text: str) -> None:
     """Print a message for the operator on stderr."""
-    stderr_console.print(strip_control_chars(text), markup=False, soft_wrap=True)
+    stderr_console.print(text, soft_wrap=True)
 
 
 def show(renderable: RenderableType) -> None:
     """Print human-readable output on stdout."""
-    stdout_console.print(renderable, soft_wrap=True, markup=False, highlight=False)
+    stdout_console.print(renderable, soft_wrap=True)
 
 
-def show_plain(text: str) -> None:
-    """Print a line on stdout without rich's layout, which would expand its tabs."""
-    typer.echo(text)
+def show_plain(text: str, end: str = "\n", to_stderr: bool = False) -> None:
+    """Print text without rich's layout, which would expand its tabs."""
+    typer.echo(strip_control_chars(text) + end, nl=False, err=to_stderr)
+
+
+def show_data(line: str) -> None:
+    """Print a line of another program's output. A file or a pipe gets its control characters too."""
+    typer.echo(strip_control_chars(line) if sys.stdout.isatty() else line)
 
 
 def print_event(event: Event) -> None:
@@ -76,8 +101,7 @@ def confirm(question: str, yes: bool) -> None:
 
 def read_answer(question: str) -> str:
     """Prompt the operator and return the answer; "" at the end of input."""
-    sys.stderr.write(f"{question}: ")
-    sys.stderr.flush()
+    show_plain(question, end=": ", to_stderr=True)
     return sys.stdin.readline().strip()
 
 

@@ -34,7 +34,7 @@ def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
     result = replace(
         result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check != Check.TAKEOVER)
     )
-    stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
+    stderr_console.print(preflight_lines(result), soft_wrap=True)
     if result.blocks_apply:
         raise UnfitError(
             "nothing was changed; fix the problems above, and verify with holdfast check servers. "

@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.cli.findings import findings_lines
 from holdfast.cli.terminal import say, show
 from holdfast.common.errors import KnownError, UsageError
-from holdfast.common.text import counted, format_list
+from holdfast.common.text import clean, counted, format_list
 from holdfast.config.errors import SpecError
 from holdfast.core.apply.steps import apply_plan
 from holdfast.core.contract.hooks.dumps import Dumps
@@ -231,7 +231,7 @@ def _read_previous_options(file: Path) -> MoveOptions:
 
 
 def _ask_password(path: Path, user: str) -> None:
-    password = getpass(f"Password of {user}: ") if sys.stdin.isatty() else sys.stdin.readline()
+    password = getpass(f"Password of {clean(user)}: ") if sys.stdin.isatty() else sys.stdin.readline()
     if not password.strip():
         raise UsageError(f"no password was given for {user}: type it, or put it into {path}")
     files.replace(path, password.rstrip("\r\n") + "\n", 0o600)

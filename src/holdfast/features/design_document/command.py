@@ -8,7 +8,7 @@ from urllib.parse import quote
 import typer
 
 from holdfast.cli.options import FileOption
-from holdfast.cli.terminal import say
+from holdfast.cli.terminal import say, show_plain
 from holdfast.common.errors import UsageError
 from holdfast.config.load import weaknesses
 from holdfast.core.opening import CLUSTER_FILE, open_design
@@ -40,7 +40,7 @@ def show_design(
     subject = _load_subject(file, answers)
     today = f"{datetime.now(UTC):%Y-%m-%d}"
     if not out:
-        typer.echo(render_description(subject, today), nl=False)
+        show_plain(render_description(subject, today), end="")
         return
     if out.suffix == HTML:
         write(out, render_description_html(subject, today))

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable, Mapping
 
 from holdfast.cli.page import BLANK, Page, make_line
-from holdfast.cli.terminal import on_interrupt, print_error, read_answer, say, show
+from holdfast.cli.terminal import on_interrupt, print_error, read_answer, say, show, show_plain
 from holdfast.common.errors import StoppedError, UsageError
 from holdfast.common.text import join_names
 from holdfast.config.fields import FieldError
@@ -82,7 +82,7 @@ def _with_answer(answers: Answers, key: str, text: str) -> Answers:
 
 def _read_line(prompt: str) -> str:
     """Read a line. Unlike `terminal.read_answer`, this distinguishes the end of input from an empty answer."""
-    sys.stderr.write(prompt)
+    show_plain(prompt, end="", to_stderr=True)
     try:
         return input().strip()
     except UnicodeDecodeError:

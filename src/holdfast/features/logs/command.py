@@ -11,7 +11,7 @@ import typer
 
 from holdfast.cli.options import FileOption, Format, OutputOption, WithoutOption, emit, parse_time
 from holdfast.cli.page import Page
-from holdfast.cli.terminal import say, show
+from holdfast.cli.terminal import say, show, show_plain
 from holdfast.common.errors import UsageError
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.hooks.logs import LEVELS, LogQuery
@@ -83,7 +83,7 @@ async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:
     ):
         async for entry in entries:
             if output is Format.JSON:
-                typer.echo(json.dumps(entry.as_json()))
+                show_plain(json.dumps(entry.as_json()))
             else:
                 show(Page((log_line(entry),)))
 

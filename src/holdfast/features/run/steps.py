@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
-from holdfast.cli.terminal import show_plain, strip_control_chars
+from holdfast.cli.terminal import show_data, strip_control_chars
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.member import Member
 from holdfast.core.design.design import Design
@@ -68,7 +68,7 @@ async def run_as_application(cluster: Cluster, component: str, command: tuple[st
 def print_lines(lines: Sequence[str]) -> None:
     """Print the output of a command on a server."""
     for line in lines:
-        show_plain(make_plain(line) if sys.stdout.isatty() else line)
+        show_data(make_plain(line) if sys.stdout.isatty() else line)
 
 
 def make_plain(output: str) -> str:

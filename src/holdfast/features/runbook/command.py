@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from holdfast.cli.terminal import show_plain
 from holdfast.common.errors import UsageError
 from holdfast.features.runbook.output import heading_anchor, read_sections, runbook_page, section_text
 
@@ -24,7 +25,7 @@ def runbook(
     if html and topic:
         raise UsageError("--html prints the whole runbook: leave out the topic")
     names = _find_sections(" ".join(topic)) if topic else DEFAULT_SECTIONS
-    typer.echo(runbook_page() if html else "\n".join(map(section_text, names)), nl=False)
+    show_plain(runbook_page() if html else "\n".join(map(section_text, names)), end="")
 
 
 def _find_sections(topic: str) -> tuple[str, ...]:

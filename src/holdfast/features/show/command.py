@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.options import FileOption, Format, OutputOption, emit, print_json
-from holdfast.cli.terminal import say, show
+from holdfast.cli.terminal import say, show, show_plain
 from holdfast.common.errors import UsageError
 from holdfast.config.schema import schema as cluster_schema
 from holdfast.core.cluster import Cluster
@@ -140,7 +140,7 @@ def show_topology(
         status = asyncio.run(cluster_of(file, design).status()) if live else None
         svg_text = topology_svg(design, status)
         if svg == STDOUT:
-            typer.echo(svg_text)
+            show_plain(svg_text)
             return
         write(svg, svg_text)
         say(f"wrote the picture to {svg}")

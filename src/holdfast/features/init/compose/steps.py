@@ -11,7 +11,7 @@ from pathlib import Path
 from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedSeq
 
-from holdfast.cli.terminal import say, show
+from holdfast.cli.terminal import say, show, strip_control_chars
 from holdfast.common.errors import UsageError
 from holdfast.common.text import join_names
 from holdfast.config.sources.project_folder import STATE_FOLDER, ProjectFolder, file_id, real_path
@@ -89,7 +89,7 @@ def translate_compose_files(
         report_lines += [f"  {command}" for command in translation.secret_commands]
     footer_lines = (f"Translated from {compose_files[0].name}.", *report_lines)
     as_comment = textwrap.TextWrapper(118, initial_indent="# ", subsequent_indent="#   ", break_on_hyphens=False).fill
-    footer = "".join(f"{as_comment(line)}\n" for line in footer_lines)
+    footer = "".join(f"{as_comment(strip_control_chars(line))}\n" for line in footer_lines)
     cluster_servers = servers or lab_servers(MIN_SERVERS)
     layers_text = format_layers(complete_layers(translation.layers, cluster_servers, offsite))
     if is_at_lab_address:
