@@ -9,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+from holdfast.common.errors import KnownError
 from holdfast.config.fields import FieldError, check_command
 from holdfast.config.sources.project_folder import ProjectFolder, real_path
 from holdfast.config.validation.plain_secrets import has_secret
@@ -118,6 +119,12 @@ def _image_options(service: Service, project: Project) -> Options:
         context, build_file = project.folder / build.get("context", "."), build.get("dockerfile", "Dockerfile")
         if not project.reader.resolve(context) or not ProjectFolder(context).resolve(build_file):
             project.report.add(f"{service.name}.build", OUTSIDE_PROJECT, is_obstacle=not image)
+        elif (
+            SECRET_MARK.search(f"{context}{build_file}") or real_path(context / build_file) in project.variables.files
+        ):
+            raise KnownError(
+                f"{service.name}.build: write the paths of its folder and Dockerfile in the Compose file"
+            )
         elif project.reader.find_file(context / build_file) or not image:
             options = {"source": project.relative_path(context), "image": os.path.normpath(build_file)}
             return options | _build_options(service, project)
@@ -147,7 +154,7 @@ def _build_options(service: Service, project: Project) -> Options:
     for name, text in (build.get("args") or {}).items():
         if (value := variables.look_up(name, {}) if text is None else text) is None:
             continue
-        if SECRET_MARK.search(variables.hide_private(variables.hide(name, value))) or has_secret(value):
+        if SECRET_MARK.search(variables.hide_private(variables.hide_marked(name, value))) or has_secret(value):
             reason = "left out, because it may be a secret: add it to `build_args` or `build_secrets`"
             project.report.add(f"{place}.args.{name}", reason, is_obstacle=True)
         else:
@@ -246,7 +253,7 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
     # In Compose such paths mean the server. Here they would mean the operator's computer.
     path = None if mount.source.startswith("~") else project.reader.resolve(project.folder / mount.source)
     # If the source is not there, guess from its name: app.conf and Caddyfile are files, but conf.d is a folder.
-    has_file_name = re.search(r"[^./]\.(?!d$)\w+$|file$", mount.source)
+    has_file_name = re.search(r"[^./]\.(?!d$)\w+$|file$", mount.target if "«" in mount.source else mount.source)
     is_folder = path and os.path.isdir(path)  # noqa: PTH112 (Path.is_dir raises PermissionError)
     file = path and project.reader.find_file(path)
     is_file = mount.key in ("secrets", "configs") or (mount.is_bind and not is_folder and (file or has_file_name))

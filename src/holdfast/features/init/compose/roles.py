@@ -167,6 +167,8 @@ def health_url(service: Service) -> HealthUrl | None:
     text = test if isinstance(test, str) else " ".join(test)
     match = max(_HEALTH_URL.finditer(text), key=lambda match: len(match[0]), default=None)
     is_http = re.search("curl|wget|http://", text) and "https://" not in text
+    # The URL may go on with a private value.
+    is_http = is_http and not (match and re.match(r"\S*«", text[match.start() :]))
     return HealthUrl(int(match[1] or 80), match[2] or "/") if match and is_http else None
 
 
@@ -206,4 +208,4 @@ def _find_port(service: Service, services: Sequence[Service]) -> int:
         *(entry.removesuffix("/tcp") for entry in service.keys.get("expose", ())),
         service.environment.get("PORT"),
     )
-    return next((int(str(port)) for port in candidates if str(port).isdecimal()), 0)
+    return next((int(str(port)) for port in candidates if re.fullmatch("[0-9]{1,5}", str(port))), 0)

@@ -5,7 +5,6 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -14,14 +13,13 @@ from holdfast.config import yamltext
 from holdfast.config.errors import SpecError
 from holdfast.config.load import cluster_text
 from holdfast.config.sources.project_folder import ProjectFolder
+from holdfast.features.init.compose.plain_values import FORMS_BY_KEY
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.variables import COOLIFY_ADDRESS, Variables
 
 Keys = dict[str, Any]
 MAX_SERVICES, MAX_EXTENDS_DEPTH = 300, 10
 OUTSIDE_PROJECT = "left out: its path leads out of the project, or to the cluster's own files"
-# What is interpolated into these keys would be copied into the cluster file as it is.
-_TEXT_KEYS = ("command", "entrypoint", "healthcheck", "content")
 _PUBLISHED_PORT = re.compile(r"(?:(?:(?P<address>.*):)?(?P<host>\d*)(?:-\d+)?:)?(?P<container>\d{1,5})(/tcp)?")
 _LOOPBACK = re.compile(r"\[?(127\..*|localhost|[0:]*:0*1|::ffff:127\..*)\]?")
 CONFIG_HINT = "run `docker compose config` to check the file and print it in a normalized form"
@@ -44,8 +42,8 @@ class Mount:
 
     @property
     def is_bind(self) -> bool:
-        """Whether the source is a path on the host."""
-        return self.source.startswith((".", "/", "~"))
+        """Whether the source is a path on the host. A private value is taken for one."""
+        return self.source.startswith((".", "/", "~", "«"))
 
 
 @dataclass(frozen=True, eq=False)
@@ -54,11 +52,16 @@ class Service:
 
     ``keys`` is its definition in the Compose file. ``ports`` maps each published TCP port of the container to the
     host's port. ``private_ports`` are those of them that are published on the loopback address only.
+
+    ``environment`` and ``host_names``, by which other services reach this one, have private values: they serve to
+    compare addresses, and must be neither printed nor written. All other fields have marks in their place.
     """
 
     name: str
     keys: Keys
     environment: dict[str, str]
+    marked_environment: dict[str, str]
+    host_names: tuple[str, ...]
     mounts: tuple[Mount, ...]
     ports: dict[int, str]
     entrypoint: list[str]
@@ -74,14 +77,6 @@ class Service:
     def program(self) -> str:
         """The image's name without registry, owner and tag."""
         return re.split("[:@]", self.image.rpartition("/")[2])[0]
-
-    @cached_property
-    def host_names(self) -> tuple[str, ...]:
-        """The names by which other services reach this one."""
-        names = [self.name, self.keys.get("container_name"), self.keys.get("hostname")]
-        for network in self.keys.get("networks", {}).values():
-            names += (network or {}).get("aliases", [])
-        return tuple(filter(None, names))
 
     @property
     def host_pattern(self) -> str:
@@ -135,25 +130,29 @@ class _Reader:
         return {}
 
     def _parse(self, file: Path) -> Any:
-        root, errors = yamltext.read(cluster_text(file), str(file), allows_merge_keys=True)
+        text = cluster_text(file)
+        # An error of syntax would quote the file, which may be one of variables.
+        if not re.search(r"""\bservices["']?\s*:""", text):
+            raise KnownError(f"{file} has no `services`; {CONFIG_HINT}")
+        root, errors = yamltext.read(text, str(file), allows_merge_keys=True)
         if errors:
             raise SpecError(
                 [replace(error, hint=CONFIG_HINT) if "tag" in error.message else error for error in errors]
             )
-        return self._interpolate(_to_texts(root) if root else None, is_text=False)
+        return self._interpolate(_to_texts(root) if root else None)
 
-    def _interpolate(self, node: Any, is_text: bool) -> Any:
+    def _interpolate(self, node: Any, outer_key: str = "") -> Any:
         if isinstance(node, dict):
             # Coolify lets a volume have inline `content`, and does not interpolate that text.
             return {
                 key: child
                 if key == "content" and "target" in node
-                else self._interpolate(child, is_text or key in _TEXT_KEYS)
+                else self._interpolate(child, key if key in FORMS_BY_KEY else outer_key)
                 for key, child in node.items()
             }
         if isinstance(node, list):
-            return [self._interpolate(child, is_text) for child in node]
-        return self.variables.interpolate(node, {}, hides_all=is_text) if isinstance(node, str) else node
+            return [self._interpolate(child, outer_key) for child in node]
+        return self.variables.interpolate_marked(node, {}, outer_key) if isinstance(node, str) else node
 
     def _resolve_extends(self, file: Path, document: Keys, name: str, depth: int) -> Keys:
         """Return a service's keys, merged over those of the one that it extends."""
@@ -261,13 +260,16 @@ def _active_services(document: Keys, reader: _Reader) -> Iterator[Service]:
     variables, report = reader.variables, reader.report
     active_profiles = variables.values.get("COMPOSE_PROFILES", "").split(",")
     for name, keys in document["services"].items():
-        if keys.get("profiles") and not set(keys["profiles"]) & set(active_profiles):
+        if keys.get("profiles") and not set(map(variables.reveal, keys["profiles"])) & set(active_profiles):
             report.add(f"{name}.profiles", "the service is left out; name its profile in COMPOSE_PROFILES to keep it")
             continue
         if count_replicas(keys) == 0:
             report.add(name, "the service is left out, because it has no replicas")
             continue
-        environment = _read_environment(name, keys, reader)
+        _report_private_values(name, keys, reader)
+        marked = _read_environment(name, keys, reader)
+        environment = {variable: variables.reveal(text) for variable, text in marked.items()}
+        host_names = tuple(map(variables.reveal, _list_host_names(name, keys)))
         # Of two mounts at one path, the later one counts.
         mounts = {mount.target: mount for mount in _read_mounts(keys, document, variables)}
         entrypoint, command = (_split_command(keys.get(key, [])) for key in ("entrypoint", "command"))
@@ -275,7 +277,32 @@ def _active_services(document: Keys, reader: _Reader) -> Iterator[Service]:
         open_ports = {int(entry["container"]) for entry in entries if not _LOOPBACK.fullmatch(entry["address"] or "")}
         ports = {int(entry["container"]): entry["host"] or entry["container"] for entry in entries}
         private_ports = frozenset(ports) - open_ports
-        yield Service(name, keys, environment, tuple(mounts.values()), ports, entrypoint, command, private_ports)
+        yield Service(
+            name,
+            keys,
+            environment,
+            marked,
+            host_names,
+            tuple(mounts.values()),
+            ports,
+            entrypoint,
+            command,
+            private_ports,
+        )
+
+
+def _report_private_values(name: str, keys: Keys, reader: _Reader) -> None:
+    """Report the keys in which a private value has no effect. In variables and commands it becomes a secret."""
+    for key, value in keys.items():
+        if key not in ("environment", "command", "entrypoint") and reader.variables.list_private_marks(str(value)):
+            reader.report.add(f"{name}.{key}", "its value from .env or your shell may be private, and is not copied")
+
+
+def _list_host_names(name: str, keys: Keys) -> list[str]:
+    names = [name, keys.get("container_name"), keys.get("hostname")]
+    for network in keys.get("networks", {}).values():
+        names += (network or {}).get("aliases", [])
+    return list(filter(None, names))
 
 
 def count_replicas(keys: Keys) -> int:
@@ -292,15 +319,16 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def _read_environment(name: str, keys: Keys, reader: _Reader) -> dict[str, str]:
-    environment, variables = dict[str, str](), reader.variables
+    """Return a service's variables, with marks."""
+    file_values, variables = dict[str, str](), reader.variables
     for entry in keys.get("env_file", ()):
-        values = reader.read_env_file(entry, f"{name}.env_file", environment)
-        environment |= {variable: variables.note_origin(variable, value) for variable, value in values.items()}
+        file_values |= reader.read_env_file(entry, f"{name}.env_file", file_values)
+    environment = {variable: variables.mark(variable, value) for variable, value in file_values.items()}
     for variable, text in keys.get("environment", {}).items():
         # A variable that is listed without a value takes it from the shell or from .env.
         value = variables.look_up(variable, {}) if text is None else text
         if value is not None:
-            environment[variable] = variables.hide(variable, value)
+            environment[variable] = variables.hide_marked(variable, value)
         else:
             environment.pop(variable, None)
     return environment
@@ -346,6 +374,6 @@ def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[M
                 content = (
                     f"«{variable.upper()}»"
                     if key == "secrets"
-                    else variables.interpolate(f"${{{variable}}}", {}, hides_all=True)
+                    else variables.interpolate_marked(f"${{{variable}}}", {})
                 )
             yield Mount(key, definition.get("file", ""), target, is_read_only=True, content=content)

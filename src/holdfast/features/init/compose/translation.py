@@ -118,7 +118,19 @@ def _translate(
     for store in stores:
         if not store.engine.isolates_clients:
             _give_own_databases(layers, store, clients[store][1:])
+    _report_remaining_marks(layers, report)
     return Translation(layers, project.files, secret_commands, secret_values, report)
+
+
+def _report_remaining_marks(layers: Mapping[str, Options], report: Report) -> None:
+    """Report the marks in options that cannot refer to a secret, such as ``image``."""
+    for layer, options in layers.items():
+        for key, value in options.items():
+            for label in SECRET_MARK.findall(str(value)):
+                reason = (
+                    f"replace «{label}» with the value of {label.removesuffix('_VALUE')}, unless that is a secret"
+                )
+                report.add(f"{layer}.{key}", reason, is_obstacle=True)
 
 
 def _list_env_files(project: Project, source: Path) -> list[str]:
@@ -155,7 +167,7 @@ def _choose_domain(app: Application, first_app: Application, domain: str) -> str
     If ``domain`` is "", use the domain that the Compose file gives the application, or else `EXAMPLE_DOMAIN`.
     """
     labels = app.main.keys.get("labels", {})
-    virtual_host = app.main.environment.get("VIRTUAL_HOST", "").partition(",")[0]
+    virtual_host = app.main.marked_environment.get("VIRTUAL_HOST", "").partition(",")[0]
     # Write nginx-proxy's VIRTUAL_HOST like a rule in Traefik's labels, so that one search finds either.
     text = f"{labels} Host(`{virtual_host}`)"
     if not domain and (match := re.search(r"Host\(`([a-z0-9-]+(\.[a-z0-9-]+)+)`", text)):
@@ -193,18 +205,24 @@ def _translate_environment(
             changes |= point_to_domain(environment | changes, target.main, target.domain)
         elif target is not app:
             changes |= point_to_service(main, environment | changes, target.main, target.layer, report)
+    marked = {name: _fill_in_domains(text, apps) for name, text in main.marked_environment.items()}
+    origins = [f"https://{target.domain}" for target in apps if target.domain]
+    marked_changes = {
+        name: project.variables.hide_rewritten(name, text, marked.get(name, ""), origins)
+        for name, text in changes.items()
+    }
     settings = {}
     file_variables = [
         name for name in changes if name.endswith("_FILE") or environment.get(name, "").startswith("/run/secrets/")
     ]
     for name in file_variables:
         # The program reads this value from a file, so write the reference into that file.
-        path = environment[name] or f"/run/secrets/{name.lower()}"
-        environment[name] = path
-        settings[path] = project.add_file(app, path, changes.pop(name))
+        path = marked[name] = marked[name] or f"/run/secrets/{name.lower()}"
+        settings[path] = project.add_file(app, path, marked_changes.pop(name))
+        del changes[name]
     _report_missing_addresses(app, apps, stores, environment | changes, project)
     translated = {}
-    for name, text in (environment | changes).items():
+    for name, text in (marked | marked_changes).items():
         if not re.fullmatch(IMAGE_VARIABLE, name):
             report.add(
                 f"{main.name}.environment.{name}",

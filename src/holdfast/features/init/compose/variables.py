@@ -1,17 +1,18 @@
 """Compose's variables: ``.env`` files and interpolation.
 
 Passwords are replaced with *marks* such as «DB_PASSWORD» while they are read, so that no later step can copy a
-password into the cluster file. Other values from a file of variables, or from the shell, are *private*: the
-translation needs to see them, and hides those that it is about to copy.
+password into the cluster file. Other values from a file of variables, or from the shell, are *private*, unless they
+are plainly harmless. They get marks too, in every key. They are revealed only to compare addresses.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from holdfast.common.errors import KnownError
 from holdfast.config.load import cluster_text
 from holdfast.config.validation.plain_secrets import is_secret, is_upstream
+from holdfast.features.init.compose.plain_values import is_plain, is_plain_part
 
 SECRET_MARK = re.compile(r"«(\w+)»")
 # The names of secrets that a third party issues. Holdfast cannot generate these.
@@ -51,14 +52,6 @@ _LONG_SECRET = re.compile(
 )
 _HARMLESS_VALUE = re.compile(r"(?i:|true|false|yes|no|on|off|none|null|\d{1,3})|\.?/[a-z0-9_./-]+|.*«.*")
 
-# NAME=VALUE for the private values that may be copied: these forms have no room for a secret.
-_PLAIN_SETTING = re.compile(
-    r"(?is)[^=]*=(|true|false|yes|no|on|off|none|null|\.|\d{1,3}|\d{1,4}[kmgs]b?|(\d{1,3}\.){3}\d{1,3}|localhost"
-    r"|prod(uction)?|dev(elopment)?|test|staging|debug|info|warn(ing)?|error|https?://[a-z0-9.-]+(:\d+)?/?)"
-    r"|[^=]*=(postgres(ql)?|pgsql|mysql|mariadb|redis|sqlite3?|(sqlite3?:|file:)?[\w./-]+\.(db|sqlite3?))"
-    r"|[^=]*_(dir|directory|file|folder|location)=\.?/[\w./-]*"
-    r"|[^=]*(port|[gu]id|size|limit|timeout)=\d{1,9}|[^=]*(tz|zone)=(utc|[a-z]+/[a-z_/]+)"
-)
 _REFERENCE = re.compile(r"(«\w+»|@@\w+@@)")
 # A shorter private value is recognised only as a whole word.
 _DISTINCTIVE_LENGTH = 8
@@ -82,22 +75,57 @@ class Variables:
         self.file_values: dict[str, str] = {}
         self._marks_by_secret: dict[str, dict[str, str]] = {}
         self._marks_by_private_value: dict[str, str] = {}
+        self._private_values_by_mark: dict[str, str] = {}
+        # These contain another private value, so no name or form makes them harmless.
+        self._derived_values: set[str] = set()
         self._interpolated_chars = 0
 
-    def note_origin(self, name: str, value: str) -> str:
-        """Remember that a value is private, unless it is plainly harmless. Returns the value."""
-        marks = self._marks_by_private_value
-        if (
-            value not in marks
-            and not SECRET_MARK.fullmatch(value)
-            and not _PLAIN_SETTING.fullmatch(f"{name}={value}")
-        ):
+    def mark(self, name: str, value: str, key: str = "") -> str:
+        """Return the mark of a private value, or the value if it is plainly harmless in the Compose key ``key``."""
+        if SECRET_MARK.fullmatch(value) or (value not in self._derived_values and is_plain(name, value, key)):
+            return value
+        if value not in self._marks_by_private_value:
             label = re.sub(r"[^A-Z0-9]|^(?=\d)", "_", name.upper())
-            label += f"_{len(marks)}_VALUE" if f"«{label}_VALUE»" in marks.values() else "_VALUE"
-            marks[value] = f"«{label}»"
+            is_taken = f"«{label}_VALUE»" in self._private_values_by_mark
+            label += f"_{len(self._private_values_by_mark)}_VALUE" if is_taken else "_VALUE"
+            self._marks_by_private_value[value], self._private_values_by_mark[f"«{label}»"] = f"«{label}»", value
             # The project must not get a value of the shell unless the operator gives it.
             if not any(text in value for text in self._private_shell_values()) and "«" not in value:
                 self.file_values[label] = value
+        return self._marks_by_private_value[value]
+
+    def reveal(self, text: str) -> str:
+        """Return ``text`` with its private values, which must be neither printed nor written. Raises KnownError."""
+        values = self._private_values_by_mark
+        return SECRET_MARK.sub(lambda mark: self._count(values.get(mark[0], mark[0]), mark[1]), text)
+
+    def list_private_marks(self, text: str) -> list[str]:
+        """Return the marks of private values in ``text``."""
+        return [mark[0] for mark in SECRET_MARK.finditer(text) if mark[0] in self._private_values_by_mark]
+
+    def hide_rewritten(self, name: str, text: str, original: str, origins: Iterable[str]) -> str:
+        """Return a variable's value whose addresses have been replaced, with marks for what is still private.
+
+        ``original`` is the value before that, with its marks. The new addresses are references, or in ``origins``.
+        """
+        if not (marks := self.list_private_marks(original)):
+            return text
+        new_address = "|".join((_REFERENCE.pattern[1:-1], *map(re.escape, sorted(origins, reverse=True))))
+        parts = re.split(f"({new_address})", self.hide_private(text))
+        for index, part in enumerate(parts):
+            # Every second part is a new address or a mark.
+            if index % 2 == 0 and not is_plain_part(part, original):
+                self._derived_values.add(part)
+                parts[index] = self.mark(f"{name}_PART", part)
+                if any(mark.strip("«»") not in self.file_values for mark in marks):
+                    self.file_values.pop(parts[index].strip("«»"), None)
+        return "".join(parts)
+
+    def _count(self, value: str, name: str) -> str:
+        """Return a value that is inserted for a variable. Raises KnownError if too much has been inserted."""
+        self._interpolated_chars += len(value) + 1
+        if self._interpolated_chars > MAX_INTERPOLATED_CHARS:
+            raise KnownError(f"the variables expand to more than {MAX_INTERPOLATED_CHARS:,} characters, at ${name}")
         return value
 
     def hide_private(self, text: str) -> str:
@@ -116,7 +144,7 @@ class Variables:
 
     def _private_shell_values(self) -> Iterator[str]:
         settings = ((name, self._shell[name]) for name in self.shell_names)
-        return (value for name, value in settings if not _PLAIN_SETTING.fullmatch(f"{name}={value}"))
+        return (value for name, value in settings if not is_plain(name, value))
 
     def hide(self, name: str, value: str) -> str:
         """Return a variable's value, or a mark if it is a secret. Two variables stay two, even with one value."""
@@ -130,6 +158,11 @@ class Variables:
         if f"«{label}»" in taken_marks:
             label += f"_{len(taken_marks)}"
         return self._marks_by_secret.setdefault(value, {}).setdefault(name, f"«{label}»")
+
+    def hide_marked(self, name: str, text: str) -> str:
+        """Like `hide`, for a text that has the marks of private values."""
+        value = self.reveal(text)
+        return text if (hidden := self.hide(name, value)) == value else hidden
 
     def list_equal(self, text: str) -> list[str]:
         """Return the marks of all secrets with the same value as the mark ``text``; for other text, just that."""
@@ -145,12 +178,12 @@ class Variables:
                 text = text.replace(value, next(iter(marks.values())))
         return text
 
-    def look_up(self, name: str, defaults: Mapping[str, str]) -> str | None:
+    def look_up(self, name: str, defaults: Mapping[str, str], key: str = "") -> str | None:
         """Return a variable's value or mark; None if it is not set."""
         if (value := self.values.get(name, defaults.get(name))) is not None:
             if name in self._shell and name != "PWD":
                 self.shell_names.add(name)
-            return self.note_origin(name, self.hide(name, value))
+            return self.mark(name, self.hide(name, value), key)
         if address := COOLIFY_ADDRESS.fullmatch(name):
             scheme = "https://" if address["form"] == "URL" else ""
             return f"{scheme}{address['name'].lower()}.{PENDING_DOMAIN}"
@@ -158,10 +191,17 @@ class Variables:
             return f"{login['name'].lower()}_user" if login["user"] else f"«{name}»"
         return None
 
-    def interpolate(self, text: str, defaults: Mapping[str, str], hides_all: bool = False) -> str:
+    def interpolate(self, text: str, defaults: Mapping[str, str]) -> str:
+        """Like `interpolate_marked`, but with the private values themselves; for a file of variables."""
+        marked = self.interpolate_marked(text, defaults)
+        if (value := self.reveal(marked)) != marked:
+            self._derived_values.add(value)
+        return value
+
+    def interpolate_marked(self, text: str, defaults: Mapping[str, str], key: str = "") -> str:
         """Expand ``$NAME`` and ``${NAME:-default}`` in all their forms. Raises KnownError if that yields too much.
 
-        ``defaults`` holds fallback values. With ``hides_all``, private values are replaced with marks too.
+        ``defaults`` holds fallback values. ``key`` is the Compose key that has the text.
         """
 
         def expand(match: re.Match[str]) -> str:
@@ -169,21 +209,15 @@ class Variables:
             if not name:
                 # $$ is an escaped dollar sign.
                 return "$"
-            value = self.look_up(name, defaults)
-            self._interpolated_chars += len(value or "") + 1
-            if self._interpolated_chars > MAX_INTERPOLATED_CHARS:
-                raise KnownError(
-                    f"the variables expand to more than {MAX_INTERPOLATED_CHARS:,} characters, at ${name}"
-                )
-            if value and hides_all:
-                value = self._marks_by_private_value.get(value, value)
+            value = self.look_up(name, defaults, key)
+            self._count(value or "", name)
             is_set = bool(value) if operator.startswith(":") else value is not None
             if operator.endswith("+"):
-                return self.interpolate(argument, defaults, hides_all) if is_set else ""
+                return self.interpolate_marked(argument, defaults, key) if is_set else ""
             if is_set:
                 return value or ""
             if operator.endswith("-"):
-                return self.hide(name, self.interpolate(argument, defaults, hides_all))
+                return self.hide_marked(name, self.interpolate_marked(argument, defaults, key))
             # A missing secret gets a mark, so that Holdfast generates it, but only if it seems to be required.
             is_required = operator.endswith("?") or re.search("PASS|SECRET|SALT|ENCRYPTION", name)
             if is_required and not THIRD_PARTY_SECRET.fullmatch(name):
@@ -218,7 +252,7 @@ class Variables:
             elif statement["unquoted"] is not None:
                 value = self.interpolate(statement["unquoted"].partition(" #")[0].rstrip(), values)
             elif name in self.values:
-                value = self.look_up(name, values) or ""
+                value = self.reveal(self.look_up(name, values) or "")
             else:
                 continue
             values[name] = self.hide(name, value)
