@@ -31,6 +31,7 @@ layers:
         environment: {{API_KEY: classified}},
         workers: {{each: {{command: sleep infinity}}, one: {{command: sleep infinity, single: true}}}}}}
   packaged: {{kind: app, hosts: [a], domains: [packaged.test], package: php-psr-log, php: /usr/share/php/Psr,
+             installed: true,
              files: [config, attachments, media, Log/uploads], public: [Log/uploads],
              writable: [/usr/share/php/config, /usr/share/php/Psr/media]}}
   box: {{kind: app, hosts: [a], domains: [box.test], source: box, image: Containerfile, port: 3000,

@@ -149,7 +149,7 @@ def test_an_image_comes_from_a_file(roomy: LabCluster) -> None:
 def add_pages(roomy: LabCluster, image: str) -> None:
     """Add an application to the cluster file whose image lists its own files."""
     roomy.edit("  app: {", "  app: {domains: [shop.example.org], ")
-    serve = "port: 8090, health: /, command: python -m http.server 8090"
+    serve = "installed: true, port: 8090, health: /, command: python -m http.server 8090"
     roomy.edit("  cache: {}", f"  cache: {{}}\n  pages: {{kind: app, domains: [{NAME}], {image}, {serve}}}")
 
 

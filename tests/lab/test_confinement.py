@@ -203,7 +203,7 @@ def test_variables_arrive_unchanged(cluster: LabCluster) -> None:
 def test_the_first_build_of_a_layer_is_confined_too(cluster: LabCluster) -> None:
     file = cluster.folder / "box/New"
     file.write_text(BUILD_FILE.format(fetch_line(cluster)))
-    options = "source: box, image: New, domains: [new.test], database: none"
+    options = "source: box, image: New, installed: true, domains: [new.test], database: none"
     cluster.file.write_text(f"{SPEC}  new: {{kind: app, {options}}}\n")
     try:
         assert "connection refused" in cluster.holdfast("apply", "-y", expect=1).stderr
@@ -222,6 +222,7 @@ def test_a_build_logs_in_to_a_registry(cluster: LabCluster, tmp_path: Path) -> N
     with registry(cluster, gateway(cluster.lab.plan), tmp_path) as there:
         push(cluster, "a", "localhost/theirs", there, "pages:1")
         options = f"image: '{there}/pages:1', registry: '{USER}@{there}', domains: [pages.test], database: none"
+        options += ", installed: true"
         cluster.file.write_text(f"{SPEC}  pages: {{kind: app, {options}}}\n")
         cluster.holdfast("secret", "set", "REGISTRY_PASSWORD", "--app", "pages", stdin=PASSWORD)
         cluster.holdfast("apply", "-y")

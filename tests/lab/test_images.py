@@ -43,6 +43,7 @@ layers:
   git:
     kind: app
     image: registry.example.org/gitea:1
+    installed: true
     domains: [git.example.org]
     port: 3000
     health: /api/healthz
@@ -58,6 +59,7 @@ layers:
   flows:
     kind: app
     image: registry.example.org/node-red:1
+    installed: true
     domains: [flows.example.org]
     port: 1880
     health: /
@@ -68,6 +70,7 @@ layers:
   blog:
     kind: app
     image: registry.example.org/wordpress:1
+    installed: true
     domains: [blog.example.org]
     port: 80
     health: /wp-includes/images/blank.gif

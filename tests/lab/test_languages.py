@@ -118,7 +118,7 @@ def test_dockers_syntax_builds_and_only_what_changed_is_built_again(machine: Lab
     ("name", "options", "advice"),
     [
         ("port", {"command": "python3 -m http.server 3000"}, "`port: 3000`"),
-        ("box", {"image": "busybox-stand-in:0", "command": "httpd -f -p 80"}, "`port: 80`"),
+        ("box", {"image": "busybox-stand-in:0", "command": "httpd -f -p 80", "installed": True}, "`port: 80`"),
         ("key", {"command": "python3 -c 'import os; os.environ[\"API_KEY\"]'"}, "holdfast secret set API_KEY"),
         ("folder", {"command": "python3 -c 'import os; os.mkdir(\"uploads\")'"}, "writable: [uploads]"),
         ("task", {"command": "sleep 99", "before_release": "bash -uc 'echo $API_KEY'"}, "secret set API_KEY"),

@@ -226,6 +226,7 @@ class Spec:
     - ``sources``: the directories that layers refer to.
     - ``secret_variables``: for each layer, the names of the variables that operators have set.
     - ``imported_layers``: the applications that no longer wait for an import, and are therefore open to visitors.
+    - ``settled_apps``: the applications that ran before Holdfast asked about their installers.
     - ``live_imports``: by application, the imports that are replicating from an old server.
     - ``first_layers``: by engine, the layer that has the standard paths and ports; see `config/first_layers.py`.
     - ``has_mixed_backups``: whether a version before 1.0 has stored database backups in the repository of files.
@@ -254,6 +255,7 @@ class Spec:
     sources: Mapping[str, Source] = field(default_factory=dict)
     secret_variables: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     imported_layers: tuple[str, ...] = ()
+    settled_apps: tuple[str, ...] = ()
     live_imports: Mapping[str, LiveImport] = field(default_factory=dict)
     first_layers: Mapping[str, str] = field(default_factory=dict)
     has_mixed_backups: bool = False

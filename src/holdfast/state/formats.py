@@ -36,6 +36,8 @@ _SEPARATE_CAS_KEY = "pki/apart"
 AFTER_1_0_KEY = "after_1_0"
 # A release record has this key if none of the application's releases was made by a version that ignored .gitignore.
 AFTER_1_1_KEY = "after_1_1"
+# A release record has this key if the application was first deployed by a version that refuses open installers.
+AFTER_2_0_KEY = "after_2_0"
 
 # The keys of a layout of version 0.2.0, and the values that the later keys had then.
 _FIRST_LAYOUT_KEYS = {"hosts", "layers", "members", "copies", "archives", "unsettled"}
@@ -164,9 +166,10 @@ def find_forgotten_backup_hosts(spec: Spec) -> tuple[str, ...]:
     return ()
 
 
-def with_release_records(spec: Spec, read_state: Callable[[str], Mapping[str, object]]) -> Spec:
+def with_release_records(spec: Spec, read_state: Callable[[str], Mapping[str, Any]]) -> Spec:
     """Return the spec with the defaults of Holdfast 1.0 for each layer that was first deployed by 1.0 or earlier.
 
+    Its ``settled_apps`` are those of 2.0 or earlier. A package has no record, and is settled by its first apply.
     ``read_state`` returns the values of a file in ``.holdfast``, or {} if there is no such file.
     """
     records = {name: read_state(release_file(Path(), name).name) for name in spec.sources}
@@ -175,7 +178,12 @@ def with_release_records(spec: Spec, read_state: Callable[[str], Mapping[str, ob
         for name, record in records.items()
         if record and AFTER_1_0_KEY not in record
     }
-    return replace(spec, layers=MappingProxyType({**spec.layers, **old_layers}))
+    applied_layers = (read_state("layout.json") or read_state("former-layout.json")).get("layers", ())
+    settled_apps = (
+        *(name for name, record in records.items() if record and AFTER_2_0_KEY not in record),
+        *(layer.name for layer in spec.of_kind("app") if layer.name not in records and layer.name in applied_layers),
+    )
+    return replace(spec, layers=MappingProxyType({**spec.layers, **old_layers}), settled_apps=settled_apps)
 
 
 def migrate_answer(key: str, text: str, all_keys: Collection[str]) -> tuple[str, str]:

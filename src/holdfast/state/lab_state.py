@@ -15,6 +15,8 @@ from holdfast.state.vault import LAB_KEY_FILE, make_private_folder
 
 # The files that hold the servers' SSH host keys, and the layout (which members run on which hosts).
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
+# The password that `holdfast init` has put before installers. It belongs to the cluster file, and outlives a lab.
+INSTALLER_PASSWORD = "installer-password"  # noqa: S105 (a file's name)
 # The subfolder into which the state of a removed lab is moved.
 FORMER_LAB = "former-lab"
 LAB_COPY_HINT = "a lab needs a folder of its own. Create one with holdfast lab copy FOLDER"
@@ -70,7 +72,8 @@ def retire_lab_state(folder: Path) -> bool:
     if not has_lab(folder) and not is_left_by_lab(folder):
         return False
     claim(folder)
-    kept_names = [*_KEPT_FOLDERS, IGNORE_FILE, key.parent.name, *(path.name for path in folder.glob("*.lock"))]
+    kept_names = [*_KEPT_FOLDERS, IGNORE_FILE, INSTALLER_PASSWORD, key.parent.name]
+    kept_names += (path.name for path in folder.glob("*.lock"))
     if not has_lab(folder):
         # The lab was removed earlier, so any stored host keys belong to real servers.
         kept_names.append(HOST_KEYS)

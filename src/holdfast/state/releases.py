@@ -28,7 +28,7 @@ from holdfast.core.service.pieces import LARGE_BYTES, PIECE_NAME_PATTERN, PIECES
 from holdfast.host.errors import HostError
 from holdfast.host.files import move, naming, remove, replace, temporary_folder, write
 from holdfast.state.folder import claim
-from holdfast.state.formats import AFTER_1_0_KEY, AFTER_1_1_KEY
+from holdfast.state.formats import AFTER_1_0_KEY, AFTER_1_1_KEY, AFTER_2_0_KEY
 from holdfast.state.vault import FOLDER, make_private_folder
 
 # A file to pack: its name in the archive, its local path and its mode.
@@ -211,7 +211,7 @@ class Releases:
         for digest in () if is_undo else new_digests & self.stored_digests():
             os.utime(self._path(digest))
         # A new record gets these marks, and an existing one keeps those that it has.
-        for key in (AFTER_1_0_KEY, AFTER_1_1_KEY):
+        for key in (AFTER_1_0_KEY, AFTER_1_1_KEY, AFTER_2_0_KEY):
             if not file.exists() or key in _read_record(file):
                 record[key] = True
         self._write(file, record)

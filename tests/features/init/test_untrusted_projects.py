@@ -210,7 +210,7 @@ def test_a_compose_file_gets_none_of_the_operators_files(desk, keys, entries):
     init(desk, entries | {"compose.yaml": f"{WEB}    {keys}"})
     web = layers()["web"]
     assert set(web.get("settings", {}).values()) <= {"conf/a"}
-    assert ("source" in web, web.get("environment"), Path(".holdfast").exists()) == (False, None, False)
+    assert ("source" in web, web.get("environment"), Vault.beside(FILE).path.exists()) == (False, None, False)
 
 
 def test_a_service_extends_only_files_of_the_project(desk):

@@ -1,10 +1,11 @@
-"""Refuse to deploy an application that would lose data, unless the cluster file chooses that.
+"""Refuse to deploy an application that would lose data or fall to a stranger, unless the cluster file chooses that.
 
 Only `holdfast check` and plans fail on these problems, so a running cluster can still be inspected and restored.
 """
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -13,13 +14,16 @@ from holdfast.config.load import cluster_text, folder_of, tree_of
 from holdfast.config.parse import locate_problems
 from holdfast.config.sources.project_folder import LINK_MODE, ProjectFolder, read_head
 from holdfast.config.sources.tree import Tree
-from holdfast.config.spec import Spec
+from holdfast.config.spec import LAB_COPY_HEADING, Spec
 from holdfast.core.design.design import Design
 
 
 def refuse_unsafe_applications(file: Path, design: Design) -> None:
     """Raise SpecError with the ``refusals`` of all applications."""
     spec = design.spec
+    if file.is_file() and cluster_text(file).startswith(LAB_COPY_HEADING):
+        # A copy lacks the original's records, and no stranger reaches a lab.
+        spec = replace(spec, settled_apps=tuple(spec.layers))
     problems = [
         problem
         for layer in spec.of_kind("app")

@@ -8,6 +8,7 @@ from holdfast.config.fields import quote_input
 from holdfast.config.options.volumes import SHARED_SQLITE_REMEDY
 from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Problem, ShardedOptions, Spec
+from holdfast.engines.app.installer import check_installer
 from holdfast.engines.app.php_syntax import find_calls
 from holdfast.engines.app.shared_folders import find_sqlite_variable
 from holdfast.engines.app.spec import AppOptions, cache_layers_by_variable
@@ -20,6 +21,7 @@ def refusals(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
     yield from _check_unshared_folders(spec, layer)
     yield from _check_sessions(spec, layer, tree)
     yield from _check_sqlite(spec, layer, tree)
+    yield from check_installer(spec, layer, tree)
 
 
 def _check_unshared_folders(spec: Spec, layer: Layer) -> Iterator[Problem]:

@@ -271,6 +271,11 @@ class AppOptions(ResourceOptions):
         description="Visitors get a 503 until `holdfast app import` has loaded the application's data, so that no "
         "stranger can complete its installer. Its workers and jobs are paused until then.",
     )
+    installed: bool = Field(
+        default=False,
+        description="States that no visitor can set the application up: its installer is finished, or it has none. "
+        "Without this, a new published image or PHP product must be behind the edge's `passwords` or `allow`.",
+    )
     database_scheme: UrlScheme = Field(
         default="",
         description="Scheme of the database's URLs, for a program that expects another one: postgres (as on Heroku), "

@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 from holdfast.common.errors import KnownError
 from holdfast.config.sources.project_folder import IGNORED_NAMES, STATE_FOLDER
 from holdfast.host.files import naming
-from holdfast.state.lab_state import has_lab
+from holdfast.state.lab_state import INSTALLER_PASSWORD, has_lab
 
 # What a removed lab leaves in the state folder. No command takes keys or decisions from these.
 _LEFTOVER_FOLDERS = ("former-lab", "runs")
@@ -81,4 +81,4 @@ def _is_leftover(path: Path) -> bool:
         return False
     if path.is_dir():
         return path.name in _LEFTOVER_FOLDERS or not any(path.iterdir())
-    return path.name == ".gitignore" or path.suffix == ".lock"
+    return path.name in (".gitignore", INSTALLER_PASSWORD) or path.suffix == ".lock"

@@ -21,9 +21,9 @@ from holdfast.engines.app.shared_folders import find_sqlite_variable
 from holdfast.features.init.compose.layer import Options
 from holdfast.features.init.compose.report import Report
 from holdfast.features.init.compose.translation import EXAMPLE_DOMAIN, translate
+from holdfast.features.init.installer_password import ClosedSites
 from holdfast.features.init.instructions import find_stage
 from holdfast.features.init.interview import settle_plan, show_report
-from holdfast.features.init.new_files import write_files
 from holdfast.features.init.planning.first_file import (
     BACKUP_KEY_FILE,
     MIN_SERVERS,
@@ -83,7 +83,8 @@ def translate_compose_files(
     is_at_lab_address = bool(lab_address) and [site["domains"] for site in sites] == [[EXAMPLE_DOMAIN]]
     if is_at_lab_address:
         del sites[0]["domains"]
-    report_lines = translation.report.lines()
+    closed = ClosedSites.among(translation.layers, file.parent)
+    report_lines = [*translation.report.lines(), *closed.instructions]
     if translation.secret_commands:
         report_lines.append("Set these secrets before the first apply:")
         report_lines += [f"  {command}" for command in translation.secret_commands]
@@ -94,8 +95,8 @@ def translate_compose_files(
     layers_text = format_layers(complete_layers(translation.layers, cluster_servers, offsite))
     if is_at_lab_address:
         layers_text = layers_text.replace(EXAMPLE_DOMAIN, lab_address)
-    text = f"{first_file(cluster_name(file), cluster_servers, layers=layers_text)}\n{footer}"
-    write_files(file.parent, {file.name: text} | translation.files)
+    text = first_file(cluster_name(file), cluster_servers, layers=layers_text, edge_options=closed.edge_options)
+    closed.write_with({file.name: f"{text}\n{footer}"} | translation.files)
     show("\n".join(report_lines))
     _store_secrets(file, translation.secret_values)
     say(f"wrote {file}, including the notes above. From now on, edit that file: the Compose file is not read again.")

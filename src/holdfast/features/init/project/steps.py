@@ -16,8 +16,9 @@ from holdfast.config.options.wireguard import is_public
 from holdfast.features.init.compose.files import find_compose_files, find_unfitness
 from holdfast.features.init.compose.layer import Options
 from holdfast.features.init.compose.steps import complete_layers, format_layers
+from holdfast.features.init.installer_password import ClosedSites
 from holdfast.features.init.interview import settle_plan, show_report
-from holdfast.features.init.new_files import find_obstacle, refuse_foreign_state, write_files
+from holdfast.features.init.new_files import find_obstacle, refuse_foreign_state
 from holdfast.features.init.planning.first_file import (
     LAB_VIP,
     MIN_SERVERS,
@@ -197,11 +198,14 @@ def write_project_files(
         plan.to_do.append("Backups stay on the servers. Add off-site storage: see docs/how-to/backups.md.")
     if not destination.servers and any("secret set" in sentence for sentence in plan.to_do):
         plan.to_do.insert(0, LAB_BEFORE_SECRETS)
+    closed = ClosedSites.among(layers, file.parent)
+    plan.to_do += closed.instructions
+    edge_options = (*edge_options, *closed.edge_options)
     text = first_file(cluster_name(file), servers, layers=format_layers(layers), edge_options=edge_options)
     check_generated_file(text)
     new_names = _choose_new_files(project, plan.new_files)
     texts = {name: plan.new_files[name] for name in new_names}
-    write_files(file.parent, texts | {file.name: add_stamp(text)}, replaceable=(file.name, *new_names))
+    closed.write_with(texts | {file.name: add_stamp(text)}, replaceable=(file.name, *new_names))
     show_report(plan)
     say(f"wrote {join_names([str(file), *new_names])}. The cluster's keys will be in .holdfast/, which git ignores.")
     if not is_sound(file):

@@ -1,0 +1,96 @@
+"""Refuse to offer a new application to visitors while the first of them could complete its installer."""
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+
+from e2b_dockerfile_utils import parse_dockerfile_ast
+
+from holdfast.common.domains import covers
+from holdfast.config.sources.tree import Tree
+from holdfast.config.spec import Layer, Problem, Spec
+from holdfast.engines.app.spec import AppOptions
+
+# These images start no product, but serve the files that a Dockerfile adds.
+_SERVER_IMAGE = re.compile(
+    r"(.*/)?(scratch|nginx(-unprivileged)?|httpd|caddy|php|frankenphp|tomcat|jetty|node|python|ruby|debian|alpine)"
+    r"([:@].*)?"
+)
+# Below a document root. WordPress counts even if the build adds its code.
+_PHP_INSTALLER = re.compile(
+    r"(?!vendor/)([^/]+/){0,2}(?i:(install(er|ation)?|setup|mw-config)(/[^/]+)?|wp-config|wp-load)\.php"
+)
+_INSTALL_COMMAND = re.compile(r"(?<!composer )(?<!npm )install")
+
+
+def may_offer_installer(options: AppOptions, tree: Tree) -> bool:
+    """Return whether an application whose source has the files in ``tree`` may let a visitor set it up."""
+    if options.installed or options.clients or options.closed_until_import:
+        return False
+    if options.has_dockerfile:
+        dockerfile = tree.read(posixpath.normpath(options.image))
+        return not options.command and _starts_program_of_base(dockerfile, options.build_target.lower())
+    if options.image:
+        return True
+    if options.package:
+        return bool(options.php) and not options.before_release
+    if not options.php or _INSTALL_COMMAND.search(options.before_release):
+        return False
+    root = f"{posixpath.normpath(options.php)}/".removeprefix("./")
+    return any(_PHP_INSTALLER.fullmatch(name[len(root) :]) for name in tree.names if name.startswith(root))
+
+
+def _starts_program_of_base(dockerfile: str, target: str) -> bool:
+    """Return whether a Dockerfile leaves it to a published product what its containers run."""
+    try:
+        instructions = parse_dockerfile_ast(dockerfile).instructions
+    except ValueError:
+        # The build refuses this file.
+        return False
+    stage, is_product_by_stage = "", {"": False}
+    for instruction in (each for each in instructions if each.args):
+        if instruction.name == "FROM":
+            base, stage = instruction.args[0].lower(), instruction.args[-1].lower()
+            is_product_by_stage[stage] = is_product_by_stage.get(base, not _SERVER_IMAGE.fullmatch(base))
+        elif instruction.name in ("CMD", "ENTRYPOINT"):
+            is_product_by_stage[stage] = False
+    return is_product_by_stage.get(target or stage, False)
+
+
+def check_installer(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
+    """Yield a problem if the application may offer an installer, and the edge lets everybody reach it."""
+    options = AppOptions.of(layer)
+    if layer.name in (*spec.settled_apps, *spec.imported_layers) or not may_offer_installer(options, tree):
+        return
+    if open_names := [name for name in options.domains or ("",) if not _is_closed(spec, name, options.path)]:
+        places = ", ".join(f"{name + options.path or '/'!r}: team.htpasswd" for name in open_names)
+        hint = (
+            f"close it until you have set it up, with `passwords: {{{places}}}` or `allow` in the edge layer "
+            "(docs/how-to/edge-rules.md); or if it has no open installer, write `installed: true`"
+        )
+        message = f"the first visitor of {layer.name} could complete its installer, and become its administrator"
+        yield Problem(("layers", layer.name), message, hint, on_key=True)
+
+
+def _is_closed(spec: Spec, domain: str, path: str) -> bool:
+    """Return whether the edge keeps strangers from a path and what lies below it. ``domain`` is "" for any name."""
+    rules = spec.edge.model_dump(include={"passwords", "allow", "redirects"}, warnings=False)
+    passwords = _list_covering(rules.get("passwords", {}), domain, path)
+    # The password with the longest path decides, and a visitor must be on every list.
+    has_password = bool(passwords and passwords[-1])
+    has_list = any(_list_covering(rules.get("allow", {}), domain, path))
+    return has_password or has_list or domain in rules.get("redirects", ())
+
+
+def _list_covering(rules: Mapping[str, object], domain: str, path: str) -> list[object]:
+    """Return the values of the rules that apply to a path and all below it, the most specific one last."""
+    covering = []
+    for place, value in rules.items():
+        rule_domain, _, rest = place.lower().partition("/")
+        rule_path = f"/{rest}".removesuffix("*").rstrip("/")
+        bare_domain = rule_domain.removeprefix("www.")
+        # An application without domains is closed under all names by a rule for any of them.
+        has_domain = not rule_domain or not domain or covers((bare_domain, f"www.{bare_domain}"), domain)
+        if has_domain and f"{path.lower()}/".startswith(f"{rule_path}/"):
+            covering.append(((len(rule_path), bool(rule_domain)), value))
+    return [value for _, value in sorted(covering, key=lambda rule: rule[0])]
