@@ -158,7 +158,7 @@ def test_real_servers_are_left_alone_unless_the_file_allows_it(shared_cluster: L
     assert lab_obstacle() is None
     spec = shared_cluster.spec.replace("name: proof", "name: elsewhere").replace("10.80.0", "10.81.0")
     other = LabCluster(tmp_path, spec)
-    (tmp_path / "examples").symlink_to(shared_cluster.folder / "examples")
+    shutil.copytree(shared_cluster.folder / "examples", tmp_path / "examples")
     assert "does not allow drills" in other.holdfast("drill", "run", "leader-crash", "-y", expect=1).stderr
 
 

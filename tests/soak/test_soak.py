@@ -1,5 +1,6 @@
 """The plan of a soak test, and its edits of a cluster file."""
 
+import shutil
 import subprocess
 import sys
 from dataclasses import replace
@@ -61,7 +62,7 @@ def test_the_edits_of_an_example_can_be_designed(example: str, tmp_path: Path) -
     lab_copy(tmp_path, IPv4Network("10.99.0.0/24"), ROOT / example / "cluster.yaml")
     file = tmp_path / "cluster.yaml"
     operator = Operator(file, tmp_path / "log", lambda: lab_of(file, open_design(file)))
-    (tmp_path / cluster_file.TILL_SOURCE).symlink_to(ROOT / "scripts/soak/till")
+    shutil.copytree(ROOT / "scripts/soak/till", tmp_path / cluster_file.TILL_SOURCE)
     spec = operator.spec
     operator.edit(lambda document: cluster_file.with_host(cluster_file.with_tills(document, spec), spec, 3))
     assert len(operator.lab().plan.machines) == len(spec.hosts) + 1

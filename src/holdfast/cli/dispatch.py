@@ -22,8 +22,9 @@ from holdfast.cli.terminal import strip_control_chars
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, all_verbs
 from holdfast.common.errors import KnownError, StoppedError, UsageError
 
-# Imported on demand too, because the help does not need it.
+# Imported on demand too, because the help does not need them.
 FOLDER_MODULE = "holdfast.state.folder"
+PATHS_MODULE = "holdfast.config.sources.named_paths"
 
 
 def _hide_flag_metavars(params: list[Any]) -> list[Any]:
@@ -34,9 +35,17 @@ def _hide_flag_metavars(params: list[Any]) -> list[Any]:
     return params
 
 
+def _list_path_arguments(ctx: Any) -> Iterator[Path]:
+    for value in ctx.params.values():
+        values = value if isinstance(value, list | tuple) else (value,)
+        yield from (item for item in values if isinstance(item, Path))
+
+
 def _in_state_folder(ctx: Any) -> AbstractContextManager[None]:
     """Return the context in which a verb that takes a cluster file runs; see `state/folder.py`."""
     if file := ctx.params.get("file"):
+        for path in _list_path_arguments(ctx):
+            import_module(PATHS_MODULE).refuse_committed_link(path)
         folder = Path(os.path.realpath(file)).parent / STATE_FOLDER
         return cast("AbstractContextManager[None]", import_module(FOLDER_MODULE).command_in(folder, ctx.info_name))
     return nullcontext()

@@ -20,8 +20,15 @@ from holdfast.common.finding import Finding
 from holdfast.config.errors import LocatedError, SourceError, SpecError, closest_match, decode_text, describe_os_error
 from holdfast.config.explain import Setting, list_settings
 from holdfast.config.fields import quote_input
-from holdfast.config.options.parameters import suggest_spelling
 from holdfast.config.parse import explicit_key_paths, locate_problems, parse
+from holdfast.config.sources.named_paths import (
+    CLUSTER_FILE,
+    locate,
+    locate_folder,
+    locate_login_key,
+    read_named_file,
+    read_small_text,
+)
 from holdfast.config.sources.project_folder import (
     LINK_MODE,
     MAX_FILE_BYTES,
@@ -50,7 +57,7 @@ from holdfast.state.formats import AFTER_1_1_KEY, with_release_records
 Components = Mapping[str, Component] | None
 # As the file name, this means standard input. Relative paths then start at the current folder.
 STDIN = Path("-")
-CLUSTER_FILE, HOST_KEYS_FILE = "cluster.yaml", "cluster-host-keys.json"
+HOST_KEYS_FILE = "cluster-host-keys.json"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # During parsing, a source that has no deployed release gets this digest. Its real digest is computed afterwards,
@@ -65,7 +72,7 @@ _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+)
 def load(path: Path, components: Components = None) -> Spec:
     """Return the spec of a cluster file, including its sources' digests. Raises SpecError with every error."""
     text = cluster_text(path)
-    read_state = partial(_read_state_file, path.parent / STATE_FOLDER)
+    read_state = partial(_read_state_file, _folder_around(path) / STATE_FOLDER)
     spec = parse(text, str(path), _make_release_reader(path), components, read_port_shifts(read_state))
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
     parsed_spec = with_vault(replace(spec, sources=sources), read_state)
@@ -116,35 +123,42 @@ def explain(path: Path) -> tuple[Setting, ...]:
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
     """Return what no release may contain: the cluster file, the key files it names, backup copies, and the state."""
-    folder = file.resolve().parent
-    key_files = {folder / Path(name).expanduser() for name in list_named_files(spec, _engines(components))}
-    file_ids = set[tuple[int, int]]()
-    for path in {
-        folder / CLUSTER_FILE,
-        folder / file.name,
-        folder / HOST_KEYS_FILE,
-        folder / STATE_FOLDER,
-    } | key_files:
-        with suppress(OSError):
+    folder = _folder_around(file)
+    names = {CLUSTER_FILE, file.name, HOST_KEYS_FILE, STATE_FOLDER, *list_named_files(spec, _engines(components))}
+    # The cluster file itself may be a link to anywhere.
+    file_ids = {file_id(file.stat())} if file.exists() else set()
+    for path in (folder / Path(name).expanduser() for name in names):
+        with suppress(OSError, SourceError):
+            target = locate(folder, path)
             pattern = re.compile(_BACKUP_COPY_PATTERN.format(re.escape(path.name)))
             copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))
-            file_ids |= {file_id(entry.lstat()) for entry in (path, *copies)} | {file_id(path.stat())}
+            file_ids |= {file_id(entry.lstat()) for entry in (path, *copies)} | {file_id(target.stat())}
     return frozenset(file_ids)
+
+
+def _folder_around(file: Path) -> Path:
+    """Return the folder at which the relative paths of a cluster file start."""
+    return real_path(file).parent
 
 
 def _engines(components: Components) -> Mapping[str, Component]:
     return registry() if components is None else components
 
 
+def source_folder(file: Path, source: Source) -> Path:
+    """Return the real path of a source in the cluster file ``file``. It need not exist. Raises SourceError."""
+    return locate(_folder_around(file), source.path)
+
+
 def folder_of(file: Path, spec: Spec, source: Source, components: Components = None) -> ProjectFolder:
-    """Return the reader of a source in the cluster file ``file``."""
+    """Return the reader of a source in the cluster file ``file``. Raises SourceError."""
     options = ApplicationOptions.of(spec.layers[source.name])
-    record = _read_state_file(file.parent / STATE_FOLDER, release_file(Path(), source.name).name)
+    record = _read_state_file(_folder_around(file) / STATE_FOLDER, release_file(Path(), source.name).name)
     # Earlier releases have had what git ignores, and the running site may depend on it.
     must_choose = record and AFTER_1_1_KEY not in record and "include" not in options.model_fields_set
     include = None if must_choose else options.include
     private = private_files(file, spec, components)
-    return ProjectFolder(file.resolve().parent / source.path, private, options.exclude, include)
+    return ProjectFolder(source_folder(file, source), private, options.exclude, include)
 
 
 def tree_of(file: Path, spec: Spec, source: Source) -> SourceFiles:
@@ -175,22 +189,6 @@ def source_digest(folder: ProjectFolder) -> str:
         raise SourceError(f"cannot be read: {describe_os_error(error)}") from error
 
 
-def read_small_text(path: Path) -> str:
-    """Return the text of a regular file of at most `MAX_FILE_BYTES`. Raises SourceError; never blocks on a pipe."""
-    try:
-        file_stat = path.stat()
-        if not stat.S_ISREG(file_stat.st_mode):
-            kind = "a directory" if stat.S_ISDIR(file_stat.st_mode) else "a device or pipe"
-            raise SourceError(f"is {kind}, not a file", "name the file itself")
-        if file_stat.st_size > MAX_FILE_BYTES:
-            raise SourceError(f"has {file_stat.st_size} bytes; at most {MAX_FILE_BYTES} are allowed")
-        return path.read_text(encoding="utf-8", errors="replace")
-    except FileNotFoundError:
-        raise SourceError("does not exist", _missing_path_hint(path)) from None
-    except (OSError, ValueError) as error:
-        raise SourceError(f"cannot be read: {describe_os_error(error)}") from error
-
-
 def _resolve_releases(path: Path, text: str, spec: Spec, components: Components) -> Iterator[tuple[str, Source]]:
     """Yield each layer's name and source, with the digest of its live release or else of its current contents."""
     for name, source in spec.sources.items():
@@ -210,12 +208,12 @@ def _resolve_releases(path: Path, text: str, spec: Spec, components: Components)
 
 def _check_named_files(path: Path, spec: Spec, components: Components = None) -> Iterator[Problem | Finding]:
     engines = _engines(components)
-    yield from check_user_files(spec, engines, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
+    yield from check_user_files(spec, engines, partial(read_named_file, _folder_around(path)), datetime.now(UTC))
     yield from _check_login_key(path, spec)
     yield from _check_application_files(path, spec, components)
     for source in spec.sources.values():
         if _URL_MARKER not in source.path:
-            folder = (path.parent / source.path).resolve()
+            folder = source_folder(path, source)
             exclude = ApplicationOptions.of(spec.layers[source.name]).exclude
             yield from source_folder_findings(source, folder, path.resolve(), exclude)
 
@@ -223,21 +221,25 @@ def _check_named_files(path: Path, spec: Spec, components: Components = None) ->
 def _check_application_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem]:
     """Refuse to give an application the cluster's state, its file, or the key file of another kind of layer."""
     other_layers = {name: layer for name, layer in spec.layers.items() if layer.kind != "app"}
-    folder = path.resolve().parent
+    folder = _folder_around(path)
     private = private_files(path, replace(spec, layers=other_layers), components)
     for layer in spec.of_kind("app"):
         for option, name in _engines(components)[layer.engine].rules.files(layer).items():
-            target = real_path(folder / name)
-            if is_private(target, private) and not _is_certificate(target):
+            try:
+                target = locate(folder, name)
+            except SourceError:
+                # `check_user_files` has reported it.
+                continue
+            if is_private(target, private) and not _is_certificate(folder, name):
                 message = f"{option} of layer {layer.name}: {quote_input(name)} holds keys or settings of the cluster"
                 hint = "give the application a file of its own"
                 yield Problem(("layers", layer.name, *option.split(".", 1)), message, hint)
 
 
-def _is_certificate(path: Path) -> bool:
+def _is_certificate(folder: Path, name: str) -> bool:
     """Return whether a file has certificates and no key, as the CA's certificate in the state folder does."""
     with suppress(SourceError):
-        text = read_small_text(path)
+        text = read_named_file(folder, name)
         return text.startswith("-----BEGIN CERTIFICATE-----") and "PRIVATE KEY" not in text
     return False
 
@@ -245,15 +247,18 @@ def _is_certificate(path: Path) -> bool:
 def _check_login_key(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
     """Yield the problems with the SSH login key. A missing key is not an error: another computer may have it."""
     if spec.ssh.key:
-        key = path.parent / Path(spec.ssh.key).expanduser()
+        folder = _folder_around(path)
+        is_missing = False
         try:
-            yield from login_key_findings(spec.ssh.key, read_small_text(key))
+            key = locate_login_key(folder, spec.ssh.key)
+            is_missing = not os.path.exists(key)  # noqa: PTH110 (never raises)
+            yield from login_key_findings(spec.ssh.key, read_named_file(folder, key))
         except SourceError as error:
             message = f"{quote_input(spec.ssh.key)} {error.message}"
-            if key.exists():
-                yield Problem(("ssh", "key"), f"ssh.key: {message}", error.hint)
-            else:
+            if is_missing:
                 yield Finding(f"{message}: it cannot be used to log in", "ssh.key", error.hint)
+            else:
+                yield Problem(("ssh", "key"), f"ssh.key: {message}", error.hint)
 
 
 def cluster_text(path: Path) -> str:
@@ -317,25 +322,14 @@ def _read_state_file(folder: Path, name: str) -> dict[str, Any]:
 
 def _make_release_reader(path: Path) -> Callable[[str, str], str]:
     """Return the `parse` callback, which gives a layer's live release, or else `_PLACEHOLDER_DIGEST`."""
+    folder = _folder_around(path)
 
     def read(name: str, layer: str) -> str:
         if _URL_MARKER not in name:
-            _require_directory(path.parent / name)
-        return _read_live_release(release_file(path.parent / STATE_FOLDER, layer)) or _PLACEHOLDER_DIGEST
+            locate_folder(folder, name)
+        return _read_live_release(release_file(folder / STATE_FOLDER, layer)) or _PLACEHOLDER_DIGEST
 
     return read
-
-
-def _require_directory(source: Path) -> None:
-    """Raise SourceError unless ``source`` is a directory."""
-    try:
-        if source.is_file():
-            raise SourceError("is a file, not a directory", "name the directory that it is in")
-        if not source.is_dir():
-            # The path is missing or is a special file. This call raises the SourceError that says which.
-            _file_digest(source)
-    except OSError as error:
-        raise SourceError(f"cannot be read: {describe_os_error(error)}") from error
 
 
 def _read_live_release(record_file: Path) -> str:
@@ -373,18 +367,5 @@ def _tree_digest(files: SourceFiles) -> str:
 
 
 def _file_digest(path: Path) -> str:
-    if not path.exists():
-        raise SourceError("does not exist", _missing_path_hint(path))
-    if not path.is_file():
-        raise SourceError("is neither a file nor a directory")
     with path.open("rb") as file:
         return file_digest(file, "sha256").hexdigest()
-
-
-def _missing_path_hint(path: Path) -> str:
-    if path.is_symlink():
-        return "it is a broken symbolic link"
-    if "~" in path.parts:
-        return "write the full path: only a shell expands ~"
-    names = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
-    return suggest_spelling(path.name, names) or "the path is relative to the cluster file"

@@ -11,6 +11,7 @@ from pathlib import Path
 from holdfast.cli.terminal import print_event
 from holdfast.common.errors import UsageError
 from holdfast.config.load import load
+from holdfast.config.sources.named_paths import locate_login_key
 from holdfast.config.spec import LAB_COPY_HEADING, Host, Spec
 from holdfast.core.apply import gate
 from holdfast.core.cluster import Cluster
@@ -222,7 +223,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     return replace(
         address,
         user=spec.ssh.user if spec.ssh.has_explicit_user else "",
-        key_file=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
+        key_file=locate_login_key(folder, spec.ssh.key) if spec.ssh.key else None,
         # Log in only with a key in ssh.operators, so that operators cannot lock themselves out.
         allowed_keys=tuple(spec.ssh.operators.values()),
         ssh_name=server.ssh or server.public,

@@ -25,11 +25,11 @@ from holdfast.core.contract.parts import OPERATOR_SECRET_PREFIX
 from holdfast.core.errors import LockedError
 from holdfast.host import files
 from holdfast.host.files import naming
+from holdfast.state.origin import IGNORE_FILE, IGNORE_TEXT, refuse_planted_state
 
 VAULT_FILE = "vault.json"
 # The names of the secrets that were set or removed in this folder, and are not yet in the servers' copies.
 UNSENT_FILE = "unsent-secrets"
-IGNORE_FILE, IGNORE_TEXT = ".gitignore", "# This folder holds the cluster's keys.\n*\n"
 # Every other file at the top of the folder counts as state, apart from locks and hidden files.
 _MERGED_FILES = (UNSENT_FILE, "known_hosts.json")
 
@@ -59,7 +59,8 @@ _command: ContextVar[_Command | None] = ContextVar("command", default=None)
 
 @contextmanager
 def command_in(folder: Path, name: str) -> Iterator[None]:
-    """Run a command in a state folder. Enter this before the command reads anything."""
+    """Run a command in a state folder. Enter this before the command reads anything. Raises KnownError."""
+    admit(folder)
     keep_out_of_git(folder)
     with ExitStack() as locks:
         token = _command.set(_Command(name, folder.resolve(), _read_state(folder), locks))
@@ -68,6 +69,13 @@ def command_in(folder: Path, name: str) -> Iterator[None]:
         finally:
             _command.reset(token)
             keep_out_of_git(folder)
+
+
+def admit(folder: Path) -> None:
+    """Raise KnownError if a state folder may have come with the project. A command asks only once for its own."""
+    command = _command.get()
+    if command is None or command.folder != folder.resolve():
+        refuse_planted_state(folder)
 
 
 def claim(folder: Path) -> None:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from holdfast.common.errors import UsageError
 from holdfast.config.errors import SourceError
-from holdfast.config.load import HOST_KEYS_FILE, read_small_text
+from holdfast.config.load import HOST_KEYS_FILE
+from holdfast.config.sources.named_paths import read_named_file
 from holdfast.config.spec import Spec
 from holdfast.host import files
 from holdfast.ssh.known_keys import KnownKeys
@@ -22,8 +23,11 @@ def read_recorded_keys(cluster_file: Path) -> dict[str, str]:
     if not path.exists():
         return {}
     try:
-        return {address: key.strip() for address, key in json.loads(read_small_text(path)).items()}
-    except (SourceError, ValueError, AttributeError):
+        text = read_named_file(path.parent, path.name)
+        return {address: key.strip() for address, key in json.loads(text).items()}
+    except SourceError as error:
+        raise UsageError(f"{path} {error.message}: restore it from git") from None
+    except (ValueError, AttributeError):
         raise UsageError(f"{path} does not map addresses to SSH host keys: restore it from git") from None
 
 

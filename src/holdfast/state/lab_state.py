@@ -9,8 +9,9 @@ from pathlib import Path
 
 from holdfast.common.errors import UsageError
 from holdfast.host import files
-from holdfast.state.folder import IGNORE_FILE, claim, vault_lock
+from holdfast.state.folder import claim, vault_lock
 from holdfast.state.history import read_json
+from holdfast.state.origin import IGNORE_FILE
 from holdfast.state.vault import LAB_KEY_FILE, make_private_folder
 
 # The files that hold the servers' SSH host keys, and the layout (which members run on which hosts).

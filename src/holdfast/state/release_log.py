@@ -6,6 +6,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Literal
 
+from holdfast.config.load import source_folder
 from holdfast.config.spec import Source
 from holdfast.host import records
 from holdfast.state.git import Commit, read_commit
@@ -38,7 +39,7 @@ class LoggedRelease:
 
 def record_of_source(file: Path, source: Source) -> ReleaseRecord:
     """Return the record for releasing a source of the cluster file ``file``, with the commit that it is at now."""
-    return ReleaseRecord(source.name, source.digest, "release", read_commit(file.resolve().parent / source.path))
+    return ReleaseRecord(source.name, source.digest, "release", read_commit(source_folder(file, source)))
 
 
 def read_release_log(file: Path, application: str) -> list[LoggedRelease]:

@@ -14,8 +14,8 @@ from holdfast.common.errors import KnownError
 from holdfast.common.quoting import systemd_escape
 from holdfast.config.errors import SourceError
 from holdfast.config.first_layers import FIRST_LAYER_PREFIX, first_layer_records
-from holdfast.config.load import read_small_text
 from holdfast.config.options.ports import shift_records
+from holdfast.config.sources.named_paths import locate_file, read_small_text
 from holdfast.core.contract.hooks.live_import import LIVE_IMPORT_PREFIX
 from holdfast.core.contract.hooks.survivor import LOST_HOST_PREFIX, TOKEN_PREFIX, LostHost
 from holdfast.core.contract.parts import (
@@ -44,7 +44,7 @@ from holdfast.state.authority import (
     new_successor_authority,
     renew_authority,
 )
-from holdfast.state.folder import UNSENT_FILE, VAULT_FILE, FolderChangedError, claim, is_mergeable, vault_lock
+from holdfast.state.folder import UNSENT_FILE, VAULT_FILE, FolderChangedError, admit, claim, is_mergeable, vault_lock
 from holdfast.state.formats import FORMAT_KEY, STATE_FORMAT, migrate_vault, refuse_newer_format
 from holdfast.state.key_leaks import refuse_master_keys
 from holdfast.state.rotation import PHASE_KEY, Phase, new_value_name, old_value_name
@@ -152,8 +152,9 @@ class Vault:
 
     @classmethod
     def beside(cls, cluster_file: Path) -> "Vault":
-        """Open the vault of a cluster file; an empty one when there is none. Raises VaultError."""
+        """Open the vault of a cluster file; an empty one when there is none. Raises KnownError."""
         path = cluster_file.resolve().parent / FOLDER / VAULT_FILE
+        admit(path.parent)
         return cls(path, read_values(path))
 
     @property
@@ -416,12 +417,13 @@ class Vault:
             self._values[secret.name] = _generate_password(secret.length)
 
     def _read_user_file(self, secret: Secret) -> str:
-        path = self.path.parent.parent / secret.file
+        folder = self.path.parent.parent
         try:
+            path = locate_file(folder, secret.file)
             text = read_small_text(path)
         except SourceError as error:
-            raise VaultError(f"{path} {error.message}") from error
-        self.refuse_leaks((path.resolve(),))
+            raise VaultError(f"{folder / secret.file} {error.message}") from error
+        self.refuse_leaks((path,))
         return text
 
     def _ensure_authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:

@@ -40,7 +40,8 @@ class DataFolderOptions(Section):
     include: tuple[str, ...] = Field(
         default=(),
         description="Files and folders in `source` that go into releases although git ignores them: "
-        "[/vendor, /dist]. The patterns are those of `exclude`, which wins.",
+        "[/vendor, /dist]. The patterns are those of `exclude`, which wins. Only these files may be hard links to "
+        "files elsewhere.",
     )
     volumes: dict[ImagePath, Literal["shared", "local", "temporary"]] = Field(
         default_factory=dict,

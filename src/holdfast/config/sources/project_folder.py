@@ -6,7 +6,8 @@ really leads to: a regular file inside the folder that belongs to the release.
 
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -91,13 +92,19 @@ class ProjectFolder:
         return None
 
     def find_file(self, path: Path | str) -> Path | None:
-        """Return the real path of a regular file of the release; None if ``path`` leads to anything else."""
+        """Return the real path of a regular file of the release; None for anything else. Raises SourceError."""
         target = self.resolve(path)
         if not target or not os.path.isfile(target):  # noqa: PTH113 (Path.is_file raises PermissionError)
             return None
         root = real_path(self.root)
         name = target.relative_to(root).as_posix()
-        return target if self._is_included(name) or not IgnoreRules.above(root).ignores_file(root, name) else None
+        if self._is_included(name):
+            return target
+        if IgnoreRules.above(root).ignores_file(root, name):
+            return None
+        if target.stat().st_nlink > 1:
+            self._refuse_hard_links(self._list_entries())
+        return target
 
     def read(self, path: Path | str) -> str:
         """Return the beginning of a file as text; "" unless `find_file` finds it and it is readable."""
@@ -115,13 +122,8 @@ class ProjectFolder:
         if self.include is None and (ignored_paths := self.list_ignored_paths()):
             hint = "name those that the site needs under `include`; with `include: []`, all stay on this computer"
             raise SourceError(f"contains files that git ignores: {format_paths(ignored_paths)}", hint)
-        members = (
-            (name, entry) for name, entry, ignored_as in self._walk() if not ignored_as or self._is_included(name)
-        )
-        entries = dict(islice(members, MAX_SOURCE_FILES + 1))
-        if len(entries) > MAX_SOURCE_FILES:
-            hint = "name a directory that contains only the application"
-            raise SourceError(f"holds more than {MAX_SOURCE_FILES} files", hint)
+        entries = self._list_entries()
+        self._refuse_hard_links(entries)
         size_bytes = sum(entry.stat(follow_symlinks=False).st_size for entry in entries.values())
         if size_bytes > MAX_SOURCE_BYTES:
             message = f"holds {size_bytes / 1024**3:.1f} GiB; at most {MAX_SOURCE_BYTES // 1024**3} GiB are allowed"
@@ -139,6 +141,25 @@ class ProjectFolder:
         text, name = link.readlink(), link.relative_to(self.root)
         stays_by_name = not text.is_absolute() and Path(os.path.normpath(name.parent / text)).parts[:1] != ("..",)
         return stays_by_name and real_path(link).is_relative_to(real_path(self.root))
+
+    def _list_entries(self) -> dict[str, os.DirEntry[str]]:
+        members = (
+            (name, entry) for name, entry, ignored_as in self._walk() if not ignored_as or self._is_included(name)
+        )
+        entries = dict(islice(members, MAX_SOURCE_FILES + 1))
+        if len(entries) > MAX_SOURCE_FILES:
+            hint = "name a directory that contains only the application"
+            raise SourceError(f"holds more than {MAX_SOURCE_FILES} files", hint)
+        return entries
+
+    def _refuse_hard_links(self, entries: Mapping[str, os.DirEntry[str]]) -> None:
+        """Raise SourceError if a file also has a name outside the release, unless ``include`` names it."""
+        stats = {name: entry.stat() for name, entry in entries.items() if entry.is_file(follow_symlinks=False)}
+        name_counts = Counter(map(file_id, stats.values()))
+        shared_names = (name for name, found in stats.items() if found.st_nlink > name_counts[file_id(found)])
+        if names := sorted(name for name in shared_names if not self._is_included(name)):
+            hint = "replace them with copies, or name them under `include` if they are meant to be released"
+            raise SourceError(f"contains hard links to files outside the release: {format_paths(names)}", hint)
 
     def _walk(self) -> Iterator[tuple[str, os.DirEntry[str], str]]:
         """Yield the name and entry of each file or link, and the path by which git ignores it, or "".

@@ -7,8 +7,8 @@ from pathlib import Path
 from holdfast.cli.aliases import respell_command
 from holdfast.cli.terminal import confirm, on_interrupt, say, show
 from holdfast.config.errors import SourceError
-from holdfast.config.load import recipe_of, release_of, tree_of
-from holdfast.config.sources.project_folder import SourceFiles
+from holdfast.config.load import list_undecided_paths, recipe_of, release_of, tree_of
+from holdfast.config.sources.project_folder import SourceFiles, format_paths
 from holdfast.config.sources.recipe import REBUILD_VARIABLE, has_same_source, split_release_name
 from holdfast.config.spec import Source, Spec
 from holdfast.core.cluster import Cluster
@@ -119,6 +119,8 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
                 say(f"{source.path}: its {inputs} changed after {live_release} was built: run {command}")
             else:
                 say(f"{source.path} differs from {live_release}: run {command} to deploy it")
+            if ignored_paths := list_undecided_paths(file, spec, source):
+                say(f"what git ignores is not deployed, unless `include` names it: {format_paths(ignored_paths)}")
 
 
 def _differs_from_release(file: Path, spec: Spec, source: Source) -> bool:

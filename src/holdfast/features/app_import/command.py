@@ -7,6 +7,7 @@ import typer
 
 from holdfast.cli.options import AppOption, FileOption, SiteOption, WithoutOption, YesOption
 from holdfast.common.errors import UsageError
+from holdfast.config.sources.named_paths import refuse_committed_link
 from holdfast.core.opening import CLUSTER_FILE
 from holdfast.features.app_import.steps import import_site
 from holdfast.features.live_import.cutover import abort_import, cut_over
@@ -90,7 +91,9 @@ def app_import(
         options = OldSiteOptions(old_server, database, files or (), into, site)
         start_following(file, app, options, replace_data=replace, plan=plan, yes=yes)
     elif dump or files or plan:
-        import_site(file, app, dump, Path(files[0]) if files else None, into, replace=replace, plan=plan, yes=yes)
+        if uploads := Path(files[0]) if files else None:
+            refuse_committed_link(uploads)
+        import_site(file, app, dump, uploads, into, replace=replace, plan=plan, yes=yes)
     else:
         raise UsageError(
             "nothing to import. Give a DUMP or --files FOLDER; holdfast app import --plan shows the steps"

@@ -14,6 +14,7 @@ from holdfast.cli.terminal import say, show
 from holdfast.common.errors import KnownError, UsageError
 from holdfast.common.text import clean, counted, format_list
 from holdfast.config.errors import SpecError
+from holdfast.config.sources.named_paths import refuse_stray_link
 from holdfast.core.apply.steps import apply_plan
 from holdfast.core.contract.hooks.dumps import Dumps
 from holdfast.core.contract.hooks.live_import import Command
@@ -171,6 +172,8 @@ def _app_options(design: Design) -> dict[str, Any]:
 def _read_old_site(folder: Path, file: Path) -> OldSite:
     """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite other files."""
     code_dir = file.parent / SOURCE
+    for name in (SOURCE, f"{SOURCE}/{wordpress.CONFIG}"):
+        refuse_stray_link(file.parent, name)
     if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(code_dir.resolve()):
         raise UsageError(
             f"writing {file} and {code_dir}/ would modify the old site's folder {folder}: run this in another folder"

@@ -13,12 +13,11 @@ from holdfast.config.explain import as_json
 from holdfast.config.load import explain
 from holdfast.config.validation.references import refuse_unknown_references
 from holdfast.config.validation.refusals import refuse_unsafe_applications
-from holdfast.core.opening import CLUSTER_FILE, open_design, state_folder
+from holdfast.core.opening import CLUSTER_FILE, open_design
 from holdfast.features.check.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from holdfast.features.check.output import explain_lines, failure_lines
 from holdfast.features.check.steps import collect_findings, summarize_file
 from holdfast.features.check.switchovers import describe_switchover_costs, list_switchover_costs
-from holdfast.features.check.tracked_state import refuse_tracked_state
 from holdfast.state.vault import Vault
 
 
@@ -32,7 +31,6 @@ def check(
 ) -> None:
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
-    refuse_tracked_state(state_folder(file))
     # The cluster file may refer to secrets, which are stored in the vault. Without the vault (as in CI), or before
     # the first apply, a reference to an unknown name may still become valid, so it is only a finding.
     if (vault := Vault.beside(file)).path.exists():

@@ -8,13 +8,14 @@ from holdfast.cli.terminal import say
 from holdfast.common.finding import Finding, Severity
 from holdfast.common.grouping import group_by_key
 from holdfast.common.text import counted
-from holdfast.config.load import list_undecided_paths, weaknesses
+from holdfast.config.load import list_undecided_paths, source_folder, weaknesses
 from holdfast.config.sources.project_folder import format_paths
 from holdfast.config.validation.references import reference_findings
 from holdfast.config.validation.refusals import read_source_tree
 from holdfast.core.design.design import Design
 from holdfast.features.check.failures import failure_findings
 from holdfast.features.sites.findings import site_findings
+from holdfast.state.git import find_foreign_repository
 
 MAX_REPEATED_FINDINGS = 3
 
@@ -58,6 +59,10 @@ def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
         if ignored_paths := list_undecided_paths(file, spec, spec.sources[name]):
             message = f"what git ignores is not deployed: {format_paths(ignored_paths)}"
             remedy = "list what the site needs under `include`, or write `include: []`"
+            yield Finding(message, f"layers.{name}.source", remedy, Severity.LOW)
+        if git_file := find_foreign_repository(source_folder(file, spec.sources[name])):
+            message = f"{git_file} points at a repository that does not name this folder, so releases name no commit"
+            remedy = "if the repository is this folder's, run git worktree repair, or set its core.worktree"
             yield Finding(message, f"layers.{name}.source", remedy, Severity.LOW)
         if tree := read_source_tree(file, spec, name):
             yield from design.components[design.member_name_for(name)].releases.weaknesses(

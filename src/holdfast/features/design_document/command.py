@@ -11,6 +11,7 @@ from holdfast.cli.options import FileOption
 from holdfast.cli.terminal import say, show_plain
 from holdfast.common.errors import UsageError
 from holdfast.config.load import weaknesses
+from holdfast.config.sources.named_paths import refuse_committed_link
 from holdfast.core.opening import CLUSTER_FILE, open_design
 from holdfast.features.check.steps import source_findings
 from holdfast.features.design_document.output import render_description, render_description_html
@@ -46,6 +47,7 @@ def show_design(
         write(out, render_description_html(subject, today))
     else:
         svg_file = out.with_suffix(".svg")
+        refuse_committed_link(svg_file)
         write(svg_file, topology_svg(subject.design))
         write(out, render_description(subject, today, f"![Topology]({quote(svg_file.name)})"))
     say(f"written: {out}")

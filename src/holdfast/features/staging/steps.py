@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from holdfast.cli.terminal import confirm, on_interrupt, say, show
 from holdfast.common.errors import UsageError
 from holdfast.config.fields import DOMAIN
-from holdfast.config.load import load, private_files, recipe_of, release_of
+from holdfast.config.load import load, private_files, recipe_of, release_of, source_folder
 from holdfast.config.sources.recipe import has_same_source
 from holdfast.config.spec import ApplicationOptions, Layer, Spec
 from holdfast.core.agent import run_data_command
@@ -83,7 +83,7 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
     cluster, layer, staging = open_staging(file, app)
     spec = cluster.design.spec
     source = spec.sources[layer.name]
-    folder = (file.resolve().parent / source.path).resolve()
+    folder = source_folder(file, source)
     changes = promotion.list_changes(asyncio.run(fetch_listing(cluster, layer, staging)), paths)
     if paths and not changes:
         raise UsageError(

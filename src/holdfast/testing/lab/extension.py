@@ -1,9 +1,10 @@
 """Every command keeps a lab apart from real servers and services."""
 
+from functools import partial
 from pathlib import Path
 
 from holdfast.common.errors import UsageError
-from holdfast.config.load import read_small_text
+from holdfast.config.sources.named_paths import read_named_file
 from holdfast.config.spec import Spec
 from holdfast.core.extensions import Extension
 from holdfast.testing.lab.exits import find_lab_exits
@@ -13,7 +14,7 @@ from holdfast.testing.lab.topology import OUTSIDE_ADDRESS
 
 def refuse_outside_services(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use an external service, such as off-site storage."""
-    if violations := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
+    if violations := tuple(find_lab_exits(spec, partial(read_named_file, file.resolve().parent), OUTSIDE_ADDRESS)):
         raise UsageError(
             f"{file}: in a lab, {', and '.join(violations)}: remove that from the file, "
             "or work on a copy made by holdfast lab copy. "

@@ -12,6 +12,7 @@ from holdfast.config.errors import LocatedError, SpecError
 from holdfast.config.fields import Section
 from holdfast.config.load import cluster_text
 from holdfast.config.parse import locate_problems
+from holdfast.config.sources.named_paths import refuse_stray_link
 from holdfast.config.validation.fields import validate
 from holdfast.core.contract.templates import render
 from holdfast.features.init.planning.parsers import Money
@@ -94,5 +95,6 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
 
 def load_prices(file: Path) -> Prices:
     """Load the price table next to the cluster file ``file``, or the built-in one. Raises SpecError."""
+    refuse_stray_link(file.parent, PRICES_FILE)
     path = file.parent / PRICES_FILE
     return read_prices(cluster_text(path), str(path)) if path.exists() else read_prices()

@@ -16,6 +16,7 @@ from holdfast.config import yamltext
 from holdfast.config.errors import LocatedError, SpecError, did_you_mean
 from holdfast.config.fields import FieldError
 from holdfast.config.load import STDIN, cluster_text
+from holdfast.config.sources.named_paths import refuse_stray_link
 from holdfast.features.init.planning import software
 from holdfast.features.init.planning.answers import Answers, App, Business, Extra, Hosting, Loss, SecondPlace, Storage
 from holdfast.features.init.planning.choices import Pick, find_choices, parse_pick, parse_picks
@@ -297,6 +298,8 @@ def load_answers(file: Path, explicit_path: Path | None = None) -> Answers | Non
 
     Return None if that default file does not exist. Raises KnownError.
     """
+    if not explicit_path:
+        refuse_stray_link(file.parent, ANSWERS_FILE)
     path = explicit_path or file.parent / ANSWERS_FILE
     if path == STDIN or path.exists():
         return read_answers(cluster_text(path), str(path))
