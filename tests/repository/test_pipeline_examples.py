@@ -2,10 +2,14 @@
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
+import pytest
 from ruamel.yaml import YAML
 
+from tests.support.git import commit_all
+from tests.support.opened_files import write_tree
 from tests.support.project import ROOT
 
 FOLDER = ROOT / "examples/pipeline"
@@ -48,3 +52,14 @@ def test_a_plan_stays_on_the_runner_where_no_push_can_replace_it(tmp_path: Path)
     assert "no plan was saved" in run(f"echo more >cluster.yaml && {commit} && pipeline apply")
     assert run("git reset -q --hard HEAD^ && pipeline apply") == "the-plan\n"
     assert "no plan was saved" in run("pipeline apply")
+
+
+@pytest.mark.slow
+def test_state_in_a_commit_is_refused_in_the_copy_too(tmp_path: Path) -> None:
+    cluster = "name: x\nhosts: {a: 10.5.0.1}\nlayers: {cache: {}}\n"
+    write_tree(tmp_path, {"cluster.yaml": cluster, ".holdfast/vault.json": "{}"})
+    commit_all(tmp_path)
+    environment = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
+    argv = (FOLDER / "pipeline", "check")
+    done = subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode != 0, "git tracks" in done.stderr) == (True, True), done.stderr
