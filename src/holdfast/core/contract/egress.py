@@ -33,11 +33,13 @@ class AllowedPorts:
     """The ports that an untrusted user may connect to.
 
     - ``own_ports``: the ports of the member that the user belongs to. The user may also listen on them.
+    - ``foreign_endpoints``: the (address, port) pairs at which another component uses one of those port numbers.
     - ``endpoints``: the (address, port) pairs of the services that the user may reach.
     """
 
     untrusted: UntrustedUser
     own_ports: tuple[int, ...]
+    foreign_endpoints: tuple[tuple[str, int], ...]
     endpoints: tuple[tuple[str, int], ...]
 
 

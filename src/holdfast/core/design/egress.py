@@ -6,7 +6,7 @@ The rules follow from the bindings. A binding connects a member (one component o
 from collections.abc import Sequence
 
 from holdfast.config.spec import Spec
-from holdfast.core.contract.context import Binding, Declaration
+from holdfast.core.contract.context import Binding
 from holdfast.core.contract.egress import AllowedPorts, EgressRules, UnauthenticatedPort, UntrustedUser
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.member import Member
@@ -28,7 +28,7 @@ def egress_rules(
     # to the user whose data it carries, so blocking that port would block all traffic of the user.
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
     allowed_by_user = {
-        untrusted_user.user.name: _allowed_ports(member, untrusted_user, declaration, host_bindings)
+        untrusted_user.user.name: _allowed_ports(spec, member, untrusted_user, declarations, host_bindings)
         for member, declaration in declarations.items()
         if member.host == host
         for untrusted_user in declaration.untrusted_users
@@ -42,7 +42,11 @@ def egress_rules(
 
 
 def _allowed_ports(
-    member: Member, untrusted_user: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
+    spec: Spec,
+    member: Member,
+    untrusted_user: UntrustedUser,
+    declarations: Declarations,
+    bindings: Sequence[Binding[Terms]],
 ) -> AllowedPorts:
     used_bindings = [
         binding
@@ -55,9 +59,17 @@ def _allowed_ports(
         for port in binding.offer.ports
     }
     endpoints |= {(LOOPBACK, port) for port in untrusted_user.local_ports}
+    own_ports = declarations[member].listening_ports if untrusted_user.allowed_kinds else frozenset[int]()
+    foreign_endpoints = {
+        (spec.host(other.host).address, port)
+        for other, declaration in declarations.items()
+        if other.component != member.component
+        for port in own_ports & declaration.listening_ports
+    }
     return AllowedPorts(
         untrusted_user,
-        own_ports=tuple(sorted(declaration.listening_ports)) if untrusted_user.allowed_kinds else (),
+        own_ports=tuple(sorted(own_ports)),
+        foreign_endpoints=tuple(sorted(foreign_endpoints)),
         endpoints=tuple(sorted(endpoints)),
     )
 
