@@ -9,7 +9,7 @@ from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-PAGES = "pages: {kind: cache, engine: memcached, maxmemory: 64mb}"
+PAGES = "pages: {kind: cache, engine: memcached, maxmemory: 64mb, unencrypted: true}"
 BACK_WITHIN_S = 10.0
 ASK = 'exec 3<> "/dev/tcp/$1/11211"; printf "$2\\r\\nquit\\r\\n" >&3; cat <&3'
 

@@ -86,7 +86,7 @@ def home(component: str) -> Design:
         data["layers"] |= {"files": {}, "app": data["layers"]["app"] | {"files": ["uploads"]}}
         return make_design(replace(build_design(json.dumps(data)).spec, live_imports={"app": LIVE_IMPORT}))
     if (kind := registry()[component].kind) in data["layers"]:
-        data["layers"][kind] = {"engine": component}
+        data["layers"][kind] = {"engine": component} | ({"unencrypted": True} if component == "memcached" else {})
         if registry()[component].backups.back_up:
             data["layers"]["backup"] = {}
     elif registry()[component].leading.begin_term or registry()[component].beside_kind == "files":

@@ -27,7 +27,7 @@ layers:
   app: {hosts: [a], source: shop, command: python3 -m shop}
   database: {DATABASE}
   cache: {CACHE}
-  pages: {kind: cache, engine: memcached, hosts: [c], CACHE}
+  pages: {kind: cache, engine: memcached, hosts: [c], unencrypted: true, CACHE}
 """
 CLAIMS = {"app": Claim("app", 25, 0), "cache": Claim("cache", 6, 256), "database": Claim("database", 25, 256)}
 

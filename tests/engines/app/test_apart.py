@@ -138,13 +138,13 @@ def test_a_cache_says_that_jobs_may_be_gone_or_find_no_room(facts: str, told: st
 
 
 def test_sharing_a_cache_without_passwords_takes_a_line() -> None:
-    text = TEXT.replace("cache: {}", "cache: {engine: memcached}")
+    text = TEXT.replace("cache: {}", "cache: {engine: memcached, unencrypted: true}")
     shared = "app, news share cache, which has no password: each can read and change the others' data"
     with pytest.raises(SpecError, match=shared):
         build_spec(text)
     text = text.replace("engine: memcached", "engine: memcached, mutual_trust: true")
     assert shared in [each.message for each in weaknesses(build_spec(text))]
-    apart = with_news(cache="none").replace("  cache: {}", "  cache: {engine: memcached}")
+    apart = with_news(cache="none").replace("  cache: {}", "  cache: {engine: memcached, unencrypted: true}")
     made = design(apart)
     assert "share" not in " ".join(each.message for each in weaknesses(made.spec))
     assert "CACHE_SERVERS" not in variables(made, "news")

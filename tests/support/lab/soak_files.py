@@ -91,6 +91,8 @@ class SoakFile:
             layers["app"]["files"] = ["uploads"]
         for engine in self.has("valkey", "memcached"):
             layers["cache"] = {"engine": engine}
+        if self.has("memcached") and self.network is not PUBLIC:
+            layers["cache"]["unencrypted"] = True
         layers |= {kind: {} for kind in self.has("files", "logs", "metrics")}
         for name in layers.keys() & ROLES if self.size > 3 else ():
             layers[name]["hosts"] = list(ROLES[name])

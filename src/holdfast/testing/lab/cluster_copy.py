@@ -70,6 +70,9 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
         if mail_mode_of(spec, layer):
             # In this mode, the application's mail is stored instead of being delivered.
             options["mail"] = "catch"
+        if spec.wireguard and layer.engine == "memcached":
+            # The copy has no tunnel, and its network does not leave this computer.
+            options["unencrypted"] = True
         dropped_keys = registry()[layer.engine].rules.dropped_in_lab
         omitted_settings += [f"layers.{name}.{key}" for key in dropped_keys if options.pop(key, None)]
         if patterns := list(_exclude_private_files(spec, layer, file)):

@@ -1,5 +1,8 @@
 """memcached: what it is told, what it costs, and what its answers mean."""
 
+from ipaddress import IPv4Network
+from pathlib import PurePath
+
 import pytest
 
 from holdfast.config.errors import SpecError
@@ -11,6 +14,8 @@ from holdfast.core.status.judgement import DEGRADED
 from holdfast.core.status.status import derive_status
 from holdfast.engines.cache.memcached.faults import read_flush_count
 from holdfast.testing.drills.faults.catalogue import scenarios
+from holdfast.testing.lab.cluster_copy import rewrite_for_lab
+from tests.support.applications import refused
 from tests.support.cluster_files import build_design
 
 TEXT = """\
@@ -19,8 +24,10 @@ hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
 layers:
   app: {hosts: [a], source: shop, command: python3 -m shop}
   cache: {}
-  pages: {kind: cache, engine: memcached, maxmemory: 2gb, hosts: [b, c]}
+  pages: {kind: cache, engine: memcached, maxmemory: 2gb, hosts: [b, c], unencrypted: true}
 """
+SILENT = TEXT.replace(", unencrypted: true", "")
+TUNNELLED = "wireguard: true\n" + SILENT.replace("10.5.0.", "198.51.100.")
 
 
 def settings(made: Design, member: Member) -> list[str]:
@@ -37,6 +44,26 @@ def test_it_listens_on_its_own_address_with_the_memory_it_was_given() -> None:
 def test_memory_is_a_size() -> None:
     with pytest.raises(SpecError, match="maxmemory of layer pages must be a size such as 256mb"):
         build_design(TEXT.replace("2gb", "2tb"))
+
+
+@pytest.mark.parametrize(("app", "cache"), [("a", "b"), ("a", "a, b"), ("a, b", "a"), ("a, b", "a, b")])
+def test_traffic_between_hosts_is_refused_with_the_ways_out(app: str, cache: str) -> None:
+    said = refused(SILENT.replace("[a]", f"[{app}]").replace("[b, c]", f"[{cache}]"))
+    assert "app would reach pages on another host without encryption" in said
+    for way_out in ("engine: valkey", "`wireguard: true`", "one host", "`unencrypted: true`"):
+        assert way_out in said
+
+
+@pytest.mark.parametrize(
+    "text", [SILENT.replace("[b, c]", "[a]"), SILENT.replace("[a]", "[a], cache: cache"), TUNNELLED]
+)
+def test_no_line_is_needed_where_nothing_could_be_read(text: str) -> None:
+    assert build_design(text).members_of("pages")
+
+
+def test_the_copy_for_a_lab_is_valid_without_the_tunnel() -> None:
+    copy = rewrite_for_lab(TUNNELLED, PurePath("/office/cluster.yaml"), IPv4Network("10.9.0.0/24"))
+    assert not build_design(copy.text).spec.wireguard
 
 
 def test_check_says_what_a_server_takes_with_it() -> None:

@@ -22,7 +22,7 @@ layers:
   database: {hosts: [a, b, c]}
   newsdb: {kind: database, hosts: [a, b]}
   cache: {hosts: [a, b, c]}
-  pages: {kind: cache, engine: memcached, hosts: [a, b], mutual_trust: true}
+  pages: {kind: cache, engine: memcached, hosts: [a, b], mutual_trust: true, unencrypted: true}
   backup: {to: [{hosts: [e]}]}
   logs: {hosts: [a, b]}
   metrics: {hosts: [b, c]}

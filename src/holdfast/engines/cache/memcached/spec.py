@@ -31,6 +31,11 @@ class MemcachedOptions(CacheOptions, ShardedOptions):
         description="Lets several applications use this layer. An attacker who takes over one of them can then read "
         "and change the others' cached data, including their sessions.",
     )
+    unencrypted: bool = Field(
+        default=False,
+        description="Lets applications reach this layer on other hosts without `wireguard`. Whoever can tap the "
+        "network between the hosts can then read and change the cached data, including sessions.",
+    )
 
     def memory_bytes(self, _host: str) -> int:
         """Return the cache size of one server."""
@@ -60,19 +65,32 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse applications that share the cache, unless the file says that they trust each other."""
-    if (message := _describe_sharing(spec, layer)) and not MemcachedOptions.of(layer).mutual_trust:
+    """Refuse a cache that applications share, or that they reach in clear, unless the file accepts that."""
+    options = MemcachedOptions.of(layer)
+    if (message := _describe_sharing(spec, layer)) and not options.mutual_trust:
         hint = f"{_SEPARATION_ADVICE}; or allow the sharing with `mutual_trust: true`"
         yield Problem(("layers", layer.name), message, hint, on_key=True)
+    remote_clients = [client.name for client in _clients(spec, layer) if len({*client.hosts, *layer.hosts}) > 1]
+    if remote_clients and not spec.wireguard and not options.unencrypted:
+        message = f"{', '.join(remote_clients)} would reach {layer.name} on another host without encryption"
+        hint = (
+            "if nobody else can tap this network, write `unencrypted: true` in this layer; or use `engine: valkey`, "
+            "keep the cache and its applications on one host, or write `wireguard: true` for a new cluster"
+        )
+        yield Problem(("layers", layer.name), message, hint, on_key=True)
+
+
+def _clients(spec: Spec, layer: Layer) -> list[Layer]:
+    return [
+        other
+        for other in spec.layers.values()
+        if isinstance(other.options, ApplicationOptions) and other.options.uses_cache(layer.name)
+    ]
 
 
 def _describe_sharing(spec: Spec, layer: Layer) -> str:
     """Return a message that names the applications which share the cache; "" if at most one uses it."""
-    applications = [
-        other.name
-        for other in spec.layers.values()
-        if isinstance(other.options, ApplicationOptions) and other.options.uses_cache(layer.name)
-    ]
+    applications = [client.name for client in _clients(spec, layer)]
     if len(applications) < 2:
         return ""
     names = ", ".join(applications)
