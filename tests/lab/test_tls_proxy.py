@@ -16,7 +16,7 @@ import pytest
 from aiohttp import ClientSession
 
 from tests.support.lab.cluster import IGNORED, LabCluster
-from tests.support.lab.edges import NAME, machines
+from tests.support.lab.edges import NAME, count_packets_with, machines
 from tests.support.lab.installed import install_last_release, run
 from tests.support.lab.measurements import Measured
 from tests.support.project import ROOT
@@ -32,15 +32,6 @@ layers:
   edge: {{hosts: [a, b]}}
   app: {{hosts: [b, c], source: odd, command: python3 odd.py, domains: [{NAME}], environment: {{ONLY_HOST: {NAME}}}}}
   solo: {{kind: app, hosts: [b, c], source: mirror, command: python3 mirror.py, domains: [{SINGLE}], single: true}}
-"""
-# Prints how many packets of the next two seconds contain a text.
-CAPTURE = """
-import socket, sys, time
-line, count, end = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(3)), 0, time.monotonic() + 2
-while time.monotonic() < end:
-    packet, (interface, *_) = line.recvfrom(65536)
-    count += interface != "lo" and sys.argv[1].encode() in packet
-print(count)
 """
 # The large body does not fit into a buffer of the balancer, which therefore cannot send it again.
 BODIES = {"read": None, "order": b"order", "upload": bytes(300_000)}
@@ -95,7 +86,7 @@ def without_failures(measured: Measured, *names: str) -> Iterator[None]:
 
 def readable_cookies(site: LabCluster) -> int:
     """Return how many packets on the network card of a show the visitors' cookie."""
-    return int(site.inside("a", "python3", "-c", CAPTURE, COOKIE))
+    return count_packets_with(site, "a", COOKIE)
 
 
 def test_an_update_encrypts_without_a_failed_request(site: LabCluster, measured: Measured) -> None:

@@ -106,7 +106,7 @@ def test_a_client_gets_a_local_route_to_a_service_that_starts_first() -> None:
     assert f'FIND="http://127.0.0.1:{route}"' in environment
     assert "SEARCH_" not in environment
     assert f" 5000,5001,{route} " in unit(design, "app", "app.service")
-    assert f"server search.c 10.5.0.3:{port} check\n" in files(design, "haproxy")[CONFIG]
+    assert f"server search.b 10.5.0.2:{port} check\n" in files(design, "haproxy", "b")[CONFIG]
     assert "service_search" not in files(design, "haproxy", "c")[CONFIG]
     assert {flow.source for flow in design.flows if flow.port == port and flow.target == "c"} == {"a", "b"}
     order = [name for stage in design.stages for name in stage]
@@ -152,7 +152,7 @@ def test_a_service_needs_neither_edge_nor_http() -> None:
 
 def test_a_single_service_without_http_is_waited_for_and_probed() -> None:
     design = build_design(text_of(CLIENT, SEARCH.replace("port", "health: tcp, single: true, port")))
-    assert "retries 120\n" in files(design, "haproxy")[CONFIG]
+    assert "timeout connect 500ms\n    retries 60\n" in files(design, "haproxy")[CONFIG]
     probe, *_reports = design.components["search"].probes(design.contexts[Member("search", "b")])
     holder = {"guard": "active", "host": "b", "here": True, "units": [], "jobs": {}}
     assert reading_of(probe, holder | {"health": {"connected": True}}).state is State.OK

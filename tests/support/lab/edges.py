@@ -20,6 +20,15 @@ from tests.support.project import ROOT
 
 NAME = "shop.example.org"
 APP = f"{{source: mirror, command: python3 mirror.py, domains: [{NAME}]}}"
+# Prints how many packets of the next two seconds contain a text.
+CAPTURE = """
+import socket, sys, time
+line, count, end = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(3)), 0, time.monotonic() + 2
+while time.monotonic() < end:
+    packet, (interface, *_) = line.recvfrom(65536)
+    count += interface != "lo" and sys.argv[1].encode() in packet
+print(count)
+"""
 
 
 class SmallCluster(LabCluster):
@@ -49,6 +58,11 @@ def visit(cluster: LabCluster, address: str, *options: str, stdin: str = "") -> 
     where = ("--cacert", str(cluster.authority), "--resolve", f"{NAME}:443:{address}", f"https://{NAME}/a%2Fb?c")
     done = run_unchecked(("curl", "-fsS", "--noproxy", "*", "--max-time", "10", *where, *options), stdin)
     return {"error": done.stderr} if done.returncode else dict(json.loads(done.stdout))
+
+
+def count_packets_with(cluster: LabCluster, host: str, text: str) -> int:
+    """Return how many packets between a machine and the lab's bridge show a text, during two seconds."""
+    return int(cluster.inside(host, "python3", "-c", CAPTURE, text))
 
 
 def seconds_until(holds: Callable[[], object], within_s: float = 60.0) -> float:

@@ -42,7 +42,9 @@ class SharedEdgeOptions(Section):
         default="64m",
         description="Largest request body (upload), such as 16m or 2g; 0 for no limit. Larger ones get status 413.",
     )
-    app_tls: bool = Field(default=True, description="Encrypts requests on their way to the applications' hosts.")
+    app_tls: bool = Field(
+        default=True, description="Encrypts traffic on its way to the hosts of applications and of internal services."
+    )
 
     @property
     def moved_by_provider(self) -> bool:

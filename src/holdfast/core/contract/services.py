@@ -14,6 +14,8 @@ TCP_HEALTH = "tcp"
 # An application behind the edge that has no health path must still answer, with any status: a server may open its
 # port and then fail to load its code, or hang. Few programs do much work for this path.
 ANY_ANSWER_PATH = "/robots.txt"
+# How long a client's router waits for the TLS handshake with a service's proxy, before it tries another server.
+HANDSHAKE_TIMEOUT_MS = 500
 # Closing /index.php would close the whole site.
 MetricsPath = Annotated[
     str, matching(r"(?=.{0,100}$)(/(?![Ii]ndex\.|\.+(/|$))[A-Za-z0-9._-]+)+/?", "a path such as /metrics")
@@ -42,6 +44,15 @@ class ServiceTerms(Terms):
     kind: ClassVar[str] = "service"
     health: str
     is_single: bool = False
+
+
+class ServiceProxyTerms(Terms):
+    """The encrypted way to an internal service's server on the proxy's host, for any protocol over TCP.
+
+    The proxy presents its host's certificate. While the server refuses connections, the handshake fails.
+    """
+
+    kind = "service-proxy"
 
 
 class LocalServiceTerms(Terms):

@@ -16,6 +16,7 @@ from holdfast.core.contract.kinds import SharedFolderTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File, Package, Part
 from holdfast.core.contract.probes import Reading, State
+from holdfast.core.contract.services import HANDSHAKE_TIMEOUT_MS, ServiceProxyTerms
 from holdfast.core.contract.task import Task, until_role_left
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.warnings import Code
@@ -64,7 +65,15 @@ def instance_parts(context: Context) -> Iterator[Part]:
     yield from (Package("nftables"), Package("iproute2"))
     fence_rules = render(__package__, "fence.nft.j2", user=user, users=users, table=fence_table, storage_ports=ports)
     yield File(_fence_file(layer), fence_rules)
-    drain_script = render(__package__, "drain.sh.j2", user=user, table=drain_table, port=port_of(layer))
+    drain_script = render(
+        __package__,
+        "drain.sh.j2",
+        user=user,
+        table=drain_table,
+        port=port_of(layer),
+        proxies=context.bindings_of(ServiceProxyTerms),
+        handshake_s=HANDSHAKE_TIMEOUT_MS / 1000,
+    )
     yield File(program_path(layer, "drain"), drain_script, mode=0o755)
 
 

@@ -7,7 +7,13 @@ from holdfast.core.contract.context import Context, Need
 from holdfast.core.contract.kinds import CacheTerms, LocalCacheTerms, LocalSqlTerms, PooledSqlTerms
 from holdfast.core.contract.parts import File
 from holdfast.core.contract.programs import LIBRARY
-from holdfast.core.contract.services import TCP_HEALTH, LocalServiceTerms, ServiceTerms, services_of
+from holdfast.core.contract.services import (
+    TCP_HEALTH,
+    LocalServiceTerms,
+    ServiceProxyTerms,
+    ServiceTerms,
+    services_of,
+)
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.spec import AppOptions, app_name, listen_port_of, port_of
@@ -83,8 +89,11 @@ def _default_port_routes(context: Context, *, is_web_server: bool) -> Iterator[t
 def service_needs(spec: Spec, layer: Layer) -> Iterator[Need]:
     """Yield an application's dependencies on internal services, which are applications that it is a client of.
 
-    A service starts before the application, unless the service also depends on the application.
+    A service starts before the application, unless the service also depends on the application. It starts after its
+    own TLS proxy, so that the routers already use the port on which a drain waits for their connections.
     """
+    if AppOptions.of(layer).clients:
+        yield Need(ServiceProxyTerms.kind, layer.name, scope="here", optional=True, connects=False)
     for service in services_of(spec, layer):
         yield Need(LocalServiceTerms.kind, service.name, scope="here")
         yield Need(

@@ -181,7 +181,8 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     for layer in services.used_services(spec, host.name):
         port = services.route_port_of(layer)
         offers.append(Offer(LocalServiceTerms(), port, layer=layer.name, unauthenticated=True))
-        needs.append(Need("service", layer.name, starts_first=False))
+        # The service's own port stays open too: during an update, the firewall changes before the routers do.
+        needs += (Need("service", layer.name, starts_first=False), Need("service-proxy", layer.name, optional=True))
     if spec.of_kind("metrics"):
         offers.append(Offer(MetricsTerms(ALERTS, RECORDS, CHARTS), METRICS_PORT))
     for layer in _scraped_applications(spec):
@@ -342,7 +343,7 @@ def _render_configuration(context: Context) -> str:
         modes_program=MODES_PROGRAM,
         headers_program=HEADERS_PROGRAM,
         services_program=SERVICES_PROGRAM,
-        services=list(services.routes(context)),
+        services=list(services.routes(context, CONNECT_TIMEOUT_MS)),
         connect_ms=CONNECT_TIMEOUT_MS,
         cross_site_connect_ms=CROSS_SITE_CONNECT_MS,
         statistics=STATISTICS_SOCKET,

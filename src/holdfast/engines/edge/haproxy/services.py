@@ -8,7 +8,13 @@ from holdfast.config.spec import Layer, Spec
 from holdfast.core.contract.context import Binding, Context, Drain
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import escape_marks
-from holdfast.core.contract.services import TCP_HEALTH, ServiceTerms, services_of
+from holdfast.core.contract.services import (
+    HANDSHAKE_TIMEOUT_MS,
+    TCP_HEALTH,
+    ServiceProxyTerms,
+    ServiceTerms,
+    services_of,
+)
 from holdfast.engines.edge.haproxy import web
 
 # A route gets one port from this range, derived from the name of its service.
@@ -19,11 +25,20 @@ WAIT_MS, SINGLE_INSTANCE_WAIT_MS = 5000, 30000
 
 
 @dataclass(frozen=True, slots=True)
+class Server:
+    """The way to one server: its ADDRESS:PORT, and the host that its certificate must name; "" without TLS."""
+
+    endpoint: str
+    tls_host: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Route:
     """The values that the template of HAProxy's configuration needs for one route.
 
     - ``health``: the path of the health check, or "" if a server only has to accept connections.
     - ``wait_ms``: how long a new connection waits for a server.
+    - ``connect_ms``: the time for one attempt to connect, which includes a TLS handshake.
     - ``servers``: the servers, by their names in the configuration.
     """
 
@@ -31,7 +46,8 @@ class Route:
     port: int
     health: str
     wait_ms: int
-    servers: dict[str, Binding[ServiceTerms]]
+    connect_ms: int
+    servers: dict[str, Server]
 
 
 def route_port_of(service: Layer) -> int:
@@ -46,15 +62,25 @@ def used_services(spec: Spec, host: str = "") -> tuple[Layer, ...]:
     return tuple(spec.layers[name] for name in sorted(names))
 
 
-def routes(context: Context) -> Iterator[Route]:
-    """Yield the routes of this host."""
+def routes(context: Context, plain_connect_ms: int) -> Iterator[Route]:
+    """Yield the routes of this host. ``plain_connect_ms`` is the time for connecting without TLS."""
     for layer in used_services(context.spec, context.host.name):
         bindings = [binding for binding in context.bindings_of(ServiceTerms) if binding.need.layer == layer.name]
         terms = bindings[0].offer.terms
         health = "" if terms.health == TCP_HEALTH else escape_marks(terms.health)
-        servers = {_server_name(binding.server): binding for binding in bindings}
+        servers = {_server_name(binding.server): _way_to(context, binding) for binding in bindings}
         wait_ms = SINGLE_INSTANCE_WAIT_MS if terms.is_single else WAIT_MS
-        yield Route(layer.name, route_port_of(layer), health, wait_ms, servers)
+        connect_ms = HANDSHAKE_TIMEOUT_MS if any(server.tls_host for server in servers.values()) else plain_connect_ms
+        yield Route(layer.name, route_port_of(layer), health, wait_ms, connect_ms, servers)
+
+
+def _way_to(context: Context, server: Binding[ServiceTerms]) -> Server:
+    """Return the way through the server's TLS proxy, if it has one and is on another host."""
+    if context.spec.edge.app_tls and server.host != context.host:
+        for proxy in context.bindings_of(ServiceProxyTerms):
+            if (proxy.host, proxy.need.layer) == (server.host, server.need.layer):
+                return Server(f"{server.host.address}:{proxy.offer.port}", server.host.name)
+    return Server(f"{server.host.address}:{server.offer.port}")
 
 
 def _server_name(server: Member) -> str:
@@ -65,6 +91,6 @@ def drain(context: Context, server: Member) -> Drain | None:
     """Return the commands that drain and undrain a server of an internal service, or of another application."""
     for binding in context.bindings_of(ServiceTerms):
         if binding.server == server:
-            name, address = _server_name(server), f"{binding.host.address}:{binding.offer.port}"
+            name, address = _server_name(server), _way_to(context, binding).endpoint
             return Drain((web.DRAIN_PROGRAM, "out", name, address), (web.DRAIN_PROGRAM, "back", name), settle_s=0)
     return web.drain(context, server)

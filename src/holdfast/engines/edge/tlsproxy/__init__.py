@@ -1,4 +1,4 @@
-"""The TLS proxy: ends the encrypted connections of edge hosts on each host of an application."""
+"""The TLS proxy: ends the encrypted connections to the applications and internal services of its host."""
 
 from holdfast.core.contract.component import Component, Rules
 from holdfast.core.contract.outage import outage_if_all_fail
@@ -7,7 +7,7 @@ from holdfast.engines.edge.tlsproxy.probes import probes
 
 component = Component(
     name="tlsproxy",
-    purpose="lets visitors' requests travel encrypted from the edge to an application on another host",
+    purpose="lets requests travel encrypted to an application or an internal service on another host",
     place=place,
     declare=declare,
     build=build,
