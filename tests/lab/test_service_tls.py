@@ -88,11 +88,13 @@ def without_failures(site: LabCluster, measured: Measured) -> Iterator[Counter[s
 def test_an_update_encrypts_without_a_failed_call(site: LabCluster, measured: Measured) -> None:
     with without_failures(site, measured):
         before = count_packets_with(site, "a", MARKER)
-        print(site.holdfast("apply", "-y", timeout_s=600).stderr)
+        print(progress := site.holdfast("apply", "-y", timeout_s=600).stderr)
         after = count_packets_with(site, "a", MARKER)
     measured("packets with a readable marker, before and after", f"{before}, {after}")
     assert before > 0
     assert after == 0
+    # The servers on a would hide a gap from the client.
+    assert progress.index("b: restart tlsproxy") < progress.index("a: reload-or-restart haproxy")
     site.ready()
 
 

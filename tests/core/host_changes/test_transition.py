@@ -10,8 +10,10 @@ import pytest
 from holdfast.common.event import Event
 from holdfast.config.spec import Host, Spec
 from holdfast.core.contract.component import Membership
+from holdfast.core.contract.context import Declaration, Need, Offer
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Effect, Unit, key_of
+from holdfast.core.contract.services import ServiceProxyTerms
 from holdfast.core.design.layout import layout_of
 from holdfast.core.errors import RunError, UnreachableError
 from holdfast.core.host_changes.membership import list_forget_commands, non_interrupting_parts
@@ -22,7 +24,7 @@ from holdfast.engines.database.watcher.service.protocol import decide
 from holdfast.engines.database.watcher.service.values import HostIdentity, Observations, Snapshot, WatcherKey
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
-from tests.support.toy_engines import STORE, TOYS, spec
+from tests.support.toy_engines import STORE, TOYS, WEB, spec
 from tests.support.transitions import DATABASE, design, way
 
 FILES = "app: {source: shop, command: shop, files: [uploads]}, uploads: {kind: files}"
@@ -130,6 +132,25 @@ def running_lab(folder: Path) -> Lab:
     lab.roles(c="leader")
     lab.apply(on("abc"))
     return lab
+
+
+@pytest.mark.slow
+def test_a_new_proxy_of_a_service_runs_before_any_router_learns_of_it(tmp_path: Path) -> None:
+    lab = Lab(tmp_path)
+    lab.machines["d"] = Machine("d")
+    lab.toys = {
+        "store": replace(STORE, declare=lambda *_: Declaration(offers=(Offer(ServiceProxyTerms(), 61100),))),
+        "web": replace(WEB, declare=lambda *_: Declaration(needs=(Need(ServiceProxyTerms.kind),))),
+    }
+    lab.apply(on("abc"))
+    running_proxies = []
+
+    def tell(event: Event) -> None:
+        if "introducing" in event.text:
+            running_proxies.append(stores(lab))
+
+    asyncio.run(replace(lab.cluster(on("abcd")), on_event=tell).apply(lab.plan(on("abcd"))))
+    assert running_proxies == ["abcd"]
 
 
 def stores(lab: Lab) -> str:

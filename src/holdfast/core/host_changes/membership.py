@@ -16,9 +16,11 @@ from holdfast.core.apply.drain import drain_member, local_services_drained, undr
 from holdfast.core.apply.gate import members_in_roles, observe_members, unhealthy_members, wait_for, wait_until_idle
 from holdfast.core.context import RunContext
 from holdfast.core.contract.component import HostCommand
+from holdfast.core.contract.context import bindings_of_kind
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Certificate, Directory, Effect, File, Part, Unit, User, key_of
 from holdfast.core.contract.probes import Reading, State
+from holdfast.core.contract.services import ServiceProxyTerms
 from holdfast.core.design.design import Design
 from holdfast.core.design.layout import data_folders_of
 from holdfast.core.fleet import Fleet
@@ -38,6 +40,10 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     design = ctx.design
     start_order = [name for stage in design.stages for name in stage]
     await converge.apply_system_components(ctx)
+    # The routers are reloaded next, and may then reach a running service only through a proxy that is new.
+    proxies = bindings_of_kind(design.bindings, ServiceProxyTerms)
+    for name in unique(binding.server.component for binding in proxies):
+        await converge.apply_component(ctx, name)
     running_members = tuple(member for member in ctx.reachable_members(*start_order) if member not in phase.joining)
     # If backups, logs or metrics move to other hosts, set up those hosts first. The former hosts no longer receive
     # data, so this cannot wait until a database has joined, which may take hours. A layer's further components only
