@@ -129,6 +129,7 @@ nav:
       - reference/cli.md
       - reference/check.md
       - reference/http.md
+      - reference/private-files.md
       - reference/answers.md
       - reference/databases.md
       - reference/faults.md

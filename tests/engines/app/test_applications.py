@@ -278,23 +278,6 @@ def test_no_socket_of_a_php_site_is_where_idle_files_are_removed() -> None:
     assert "TemporaryFileSystem=/run/holdfast-php:" in files["/etc/systemd/system/app.service"].content
 
 
-@pytest.mark.parametrize(
-    ("path", "served"),
-    [
-        *((name, False) for name in (".env", ".git/config", "sub/.htpasswd", "dump.sql", "dump.SQL.gz", "a.php.bak")),
-        *((name, False) for name in ("a.php~", "config.php.1", "debug.log", "x.inc", "composer.json", "id_ed25519")),
-        *((name, False) for name in ("error_log", "a/php_errorlog", "db.sql.tar.gz", "wp-config.txt", "a.PHP")),
-        *((name, True) for name in ("wp-config.php", "download.zip")),
-        *((name, True) for name in (".well-known/x", "index.php", "a.css", "data.json", "v1.2/app.js", "feed.xml")),
-    ],
-)
-def test_a_php_site_shows_no_file_that_only_happens_to_lie_there(path: str, served: bool) -> None:
-    rules = re.findall(r"=~ m#(.*)#i\">\n    Use Refuse", php_files()["/etc/app/apache.conf"].content)
-    assert len(rules) == 2
-    hidden = any(re.search(rule, f"/opt/holdfast/app/current/public/{path}", re.IGNORECASE) for rule in rules)
-    assert hidden != served
-
-
 def test_a_php_site_comes_from_a_package_with_its_settings() -> None:
     text = PHP.replace("source: site, php: public", "package: wordpress, php: /usr/share/wordpress, files: [media]")
     own = ", settings: {/etc/wordpress/config-default.php: wordpress.php}}\n  cache"

@@ -14,8 +14,10 @@ class DataFolderOptions(Section):
     local: LocalFolders = ()
     public: tuple[str, ...] = Field(
         default=(),
-        description="Entries of `files` or `writable` in a PHP site's document root that visitors may read. "
-        "The others are closed, except the usual folders for uploads, such as `uploads` and `wp-content/uploads`.",
+        description="What visitors of a static or PHP site may fetch although it is private by default. Name files "
+        "by their path in `source`, where * stands for any text: [app.zip, 'api/*.yaml']. A folder's archives are "
+        "served. In a PHP site, an entry of `files` or `writable` is closed unless it is named here, or is a usual "
+        "folder for uploads.",
     )
     keep_newer_files: bool = Field(
         default=False,

@@ -1,13 +1,13 @@
 """The user's web application under systemd."""
 
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Releases, Rules
+from holdfast.engines.app import private_files, private_folders
 from holdfast.engines.app.before_release import prepared_releases_query
 from holdfast.engines.app.build import build, declare, wrap_command, wrap_host_command
 from holdfast.engines.app.check import check
 from holdfast.engines.app.environment import check_references
 from holdfast.engines.app.faults import faults
 from holdfast.engines.app.php import purge_cache_command
-from holdfast.engines.app.private_folders import new_defaults
 from holdfast.engines.app.probes import inspections, log_files, probes
 from holdfast.engines.app.readings import INSTANCE_ROLE
 from holdfast.engines.app.recipes import recipe
@@ -41,7 +41,10 @@ component = Component(
         check=check,
         check_references=check_references,
         weaknesses=weaknesses,
-        new_defaults=new_defaults,
+        new_defaults=lambda spec, layer: (
+            *private_folders.new_defaults(spec, layer),
+            *private_files.new_defaults(spec, layer),
+        ),
         files=settings_files,
         outage=outage,
     ),

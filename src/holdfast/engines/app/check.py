@@ -9,6 +9,7 @@ from holdfast.config.options.folders import SharedFolderOptions, shared_folder_p
 from holdfast.config.spec import NO_CACHE, Layer, Problem, Spec
 from holdfast.engines.app.environment import REFERENCE
 from holdfast.engines.app.network import check_network
+from holdfast.engines.app.private_files import check_public
 from holdfast.engines.app.spec import (
     NO_DATABASE,
     AppOptions,
@@ -57,6 +58,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if AppOptions.of(layer).metrics and not spec.of_kind("metrics"):
         yield Problem(("layers", layer.name, "metrics"), "no layer collects metrics", "add the layer `metrics: {}`")
     yield from check_writable_paths(spec, layer)
+    yield from check_public(spec, layer)
     yield from check_volumes(spec, layer)
     yield from _check_write_behind(spec, layer)
 
@@ -96,11 +98,6 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     for folder in options.local:
         if folder not in options.files:
             yield "local", f"{folder} is not among the folders under `files`", "add it there"
-    if options.public and not options.php:
-        yield "public", "only a PHP site serves its folders", "remove it"
-    for folder in options.public:
-        if folder not in (*options.files, *options.writable):
-            yield "public", f"{quote_input(folder)} is not among the folders under `files`", "write it as it is there"
     for outer, inner in permutations(options.files, 2):
         # systemd bind-mounts these folders into the release. If the application replaced the inner folder with a
         # symlink, systemd would follow it, and the wrong mount would affect even commands that run as root.

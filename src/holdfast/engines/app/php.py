@@ -4,7 +4,6 @@ Apache is used because such sites come with `.htaccess` files, and no other web 
 """
 
 import posixpath
-import re
 from collections.abc import Iterator
 from functools import partial
 
@@ -16,6 +15,7 @@ from holdfast.core.contract.hooks.logs import SENSITIVE_PATH
 from holdfast.core.contract.parts import Effect, File, Package, Part, value_mark
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.environment import CA_FILE, cache_terms_and_port, private_config_file
+from holdfast.engines.app.private_files import apache_condition
 from holdfast.engines.app.private_folders import private_folders
 from holdfast.engines.app.spec import (
     DEFAULT_HEALTH_PATH,
@@ -83,7 +83,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         "apache.conf.j2",
         address=context.host.address,
         port=port_of(layer),
-        root_pattern=re.escape(root),
+        is_private_file=apache_condition(AppOptions.of(production), root),
         mirrored_folders=shared_paths if context.spec.sites else [],
         modules=MODULES,
         sensitive_path=SENSITIVE_PATH,

@@ -11,6 +11,7 @@ from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Spec
 from holdfast.engines.app import htaccess
 from holdfast.engines.app.php_syntax import find_calls, find_obsolete_code, line_at, mask_non_code
+from holdfast.engines.app.private_files import find_private_files
 from holdfast.engines.app.private_folders import private_folders
 from holdfast.engines.app.spec import AppOptions, current_release
 from holdfast.engines.app.written import PAGE_CACHE, written_folders
@@ -56,7 +57,7 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
         *_check_mail(spec, layer, scripts),
     )
     yield from _group_findings(options.source, problems)
-    yield from _find_site_copies(layer, tree.names)
+    yield from _find_site_copies(spec, layer, tree)
     yield from _check_folders(spec, layer, tree.names)
     yield from _find_closed_pictures(spec, layer, tree.names)
 
@@ -173,25 +174,15 @@ def is_site_backup(name: str) -> bool:
     return bool(_ARCHIVE.fullmatch(name) or _DUMP.fullmatch(name))
 
 
-def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
-    """Yield archives and dumps in the document root that look like copies of the site."""
+def _find_site_copies(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
+    """Report archives and dumps in the document root that look like copies of the site, and are not published."""
     options = AppOptions.of(layer)
-    root_prefix = "" if options.php == "." else f"{options.php}/"
-    served_paths = [
-        name.removeprefix(root_prefix)
-        for name in names
-        if name.startswith(root_prefix) and not name.startswith(f"{root_prefix}.")
-    ]
-    message_templates = {
-        _ARCHIVE: "anybody can download {}",
-        _DUMP: "every release copies {} to the servers needlessly",
-    }
-    for pattern, template in message_templates.items():
-        if copies := [path for path in served_paths if pattern.fullmatch(path)]:
-            others = f" and {len(copies) - 1} more" if len(copies) > 1 else ""
-            message = template.format(quote_input(copies[0]) + others)
-            location = posixpath.normpath(f"{options.source}/{root_prefix}{copies[0]}")
-            yield Finding(message, location, "move copies of the site out of its folder")
+    paths = (posixpath.relpath(f"/{name}", f"/{options.php}") for name in find_private_files(spec, layer, tree))
+    if copies := [path for path in paths if is_site_backup(path) and not path.startswith(".")]:
+        others = f" and {len(copies) - 1} more" if len(copies) > 1 else ""
+        message = f"every release copies {quote_input(copies[0])}{others} to the servers needlessly"
+        location = posixpath.normpath(f"{options.source}/{options.php}/{copies[0]}")
+        yield Finding(message, location, "move copies of the site out of its folder")
 
 
 def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from holdfast.config.fields import quote_input
 from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Spec
 from holdfast.engines.app.command_check import commands_by_option
+from holdfast.engines.app.private_files import check_private_files
 from holdfast.engines.app.recipes import NODE_REMEDY, node_version_conflict
 from holdfast.engines.app.site_check import site_weaknesses
 from holdfast.engines.app.spec import AppOptions
@@ -28,6 +29,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     """Yield the findings in the source files of an application."""
     options, location = AppOptions.of(layer), f"layers.{layer.name}"
     yield from site_weaknesses(spec, layer, tree)
+    yield from check_private_files(spec, layer, tree)
     if key_file := next(filter(_PRIVATE_KEY_FILE.fullmatch, tree.names), ""):
         message = f"every release copies the private key {quote_input(key_file)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")

@@ -12,6 +12,7 @@ from holdfast.core.contract.context import Context
 from holdfast.core.contract.parts import Package, Part
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.environment import private_config_file
+from holdfast.engines.app.private_files import apache_condition
 from holdfast.engines.app.spec import DEFAULT_HEALTH_PATH, AppOptions, app_name, app_unit, current_release, port_of
 
 
@@ -26,6 +27,9 @@ def static_parts(context: Context) -> Iterator[Part]:
     if not options.static:
         return
     yield from (Package(name, app_unit(layer), masked=True) for name in ("apache2-bin", "media-types"))
+    root = posixpath.normpath(posixpath.join(current_release(layer), options.static))
+    # A staging copy serves the same files as its owner, the production application.
+    production = context.spec.layers.get(layer.owner, layer)
     settings = render(
         __package__,
         "static.conf.j2",
@@ -33,7 +37,8 @@ def static_parts(context: Context) -> Iterator[Part]:
         name=app_name(layer),
         address=context.host.address,
         port=port_of(layer),
-        root=posixpath.normpath(posixpath.join(current_release(layer), options.static)),
+        root=root,
+        is_private_file=apache_condition(AppOptions.of(production), root),
         prefix_pattern=re.escape(options.path),
         health_path=DEFAULT_HEALTH_PATH,
     )

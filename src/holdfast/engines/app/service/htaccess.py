@@ -4,7 +4,7 @@ htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER…
 
 It reads the `.htaccess` files below the document root ROOT, and writes FOLDER/htaccess.conf for Apache and
 FOLDER/htaccess.ini for PHP. It reads nothing in the writable folders, where a visitor may have uploaded a `.htaccess`
-file. The generated files solve three problems:
+file. The generated files solve four problems:
 
 - `%{HTTPS}` is always off, because it describes the connection from the edge to Apache, and no directive can set it.
   So a `.htaccess` file that tests this variable is replaced by a `<Directory>` section, which tests whether the
@@ -12,16 +12,20 @@ file. The generated files solve three problems:
 - `php_value` and `php_flag` work only if PHP is an Apache module. So they are translated into settings of PHP-FPM.
 - An uploaded `.htaccess` file can read variables, which often hold passwords. So FOLDER/uploads.conf undoes `SetEnv`
   in the writable folders, and FOLDER/variables lists the only environment variables that Apache needs.
+- The edge may share an asset only if no `.htaccess` file above it tells visitors apart. So each file that is known
+  not to do so gets a mark, FOLDER/impartial-DIGEST. Apache looks for the marks at each request.
 """
 
+import hashlib
 import os
 import re
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from holdfast.engines.app.htaccess import HTTPS, MANAGED_SETTINGS, Setting, parse_directives, parse_php_settings
+from holdfast.engines.app.impartial_rules import is_impartial
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 
@@ -113,6 +117,15 @@ def hide_variables(rules: str, output_dir: Path, writable_folders: Collection[st
     _write(output_dir / "variables", "".join(f"{name}\n" for name in _READS_VARIABLE.findall(rules)))
 
 
+def mark_impartial_files(folders: Iterable[Path], output_dir: Path) -> None:
+    """Leave a mark for the `.htaccess` file of each folder, if it treats all visitors equally."""
+    for folder in folders:
+        content = (folder / ".htaccess").read_bytes()
+        if is_impartial(content.decode(errors="replace")):
+            # Apache's expressions have no newer digest.
+            _write(output_dir / f"impartial-{hashlib.sha1(content, usedforsecurity=False).hexdigest()}", "")
+
+
 def main(root: Path, conf: str, output_dir: Path, writable_folders: Collection[str]) -> None:
     """Write all generated files into ``output_dir``. Raises HostError.
 
@@ -120,6 +133,7 @@ def main(root: Path, conf: str, output_dir: Path, writable_folders: Collection[s
     """
     texts = dict(find_htaccess_files(root, writable_folders))
     hide_variables("\n".join(texts.values()), output_dir, writable_folders)
+    mark_impartial_files(texts, output_dir)
     if texts_with_php := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
         changeable = commands.output(("php", "-r", LIST_CHANGEABLE_SETTINGS), TIMEOUT_S).split()
         sections = (format_ini_settings(folder, root, text, changeable) for folder, text in texts_with_php.items())
