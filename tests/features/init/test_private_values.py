@@ -164,6 +164,7 @@ def web(keys):
     "keys",
     [
         "image: 'evil.example.org/${HOOK}'",
+        "image: 'evil.example.org${KEY_DIR}'",
         "image: a, environment: ['${HOOK}']",
         "image: a, environment: {A: 'x${SHORT}y'}",
         "image: a, env_file: .env",
@@ -175,7 +176,7 @@ def web(keys):
 def test_known_ways_out_are_closed(desk, keys):
     variables = f"HOOK=a/{MARKER}=b\nSHORT={MARKER}\nA_FILE=/$OWN"
     files = web(keys) | {".env": variables, "vars": f"A: !{MARKER}\nB={MARKER}"}
-    assert MARKER not in run_init(desk, files, {"OWN": MARKER})[0]
+    assert MARKER not in run_init(desk, files, {"OWN": MARKER, "KEY_DIR": f"/keys/{MARKER}"})[0]
 
 
 def translate_web(folder, keys, variables):
@@ -206,12 +207,23 @@ def test_a_private_address_leads_to_the_layer_and_keeps_its_rest_in_the_vault(tm
     assert "".join(translation.secret_values.values()) == rest
 
 
+def test_a_private_folder_of_settings_does_not_become_an_empty_volume(tmp_path):
+    translation = translate_web(tmp_path, "image: a, volumes: ['$OWN/keys:/keys:ro']", f"OWN=/{MARKER}")
+    assert "volumes" not in translation.layers["web"]
+    assert ["web.volumes (/keys)"] in translation.report.obstacles.values()
+
+
 def test_a_private_name_of_a_container_is_still_recognized(tmp_path):
     services = "web: {image: a, ports: ['80'], environment: ['DB_HOST=$SHOP-db']}"
     compose = f"services:\n  {services}\n  store: {{image: postgres, container_name: $SHOP-db}}"
     write_files(tmp_path, {"compose.yaml": compose, ".env": f"SHOP={MARKER}"})
     layers = translate([tmp_path / "compose.yaml"], ProjectFolder(tmp_path), tmp_path, "", {}).layers
     assert layers["web"]["environment"]["DB_HOST"] == "@@DB_HOST@@"
+
+
+def test_the_rest_of_a_private_address_is_a_valid_reference(desk):
+    run_init(desk, web("image: a, env_file: .env") | {".env": f"STORE=postgres://me:pw@db/me?key={MARKER}"}, {})
+    assert desk.holdfast("check")[0] == 0
 
 
 @pytest.mark.parametrize("keys", ["image: $OWN/web", "image: a, volumes: ['data:/$OWN']"])

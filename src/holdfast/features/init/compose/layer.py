@@ -130,7 +130,7 @@ def _image_options(service: Service, project: Project) -> Options:
             return options | _build_options(service, project)
         else:
             project.report.add(f"{service.name}.build", f"{build_file} does not exist, so `image` is pulled instead")
-    if not re.fullmatch(r"\w.*[^/:]", image) or "/:" in image:
+    if not re.fullmatch(r"[\w«].*[^/:]", image) or "/:" in image:
         project.report.add(
             f"{service.name}.image",
             "the image's name is incomplete: define the variables that it uses in .env",
@@ -250,8 +250,9 @@ def _add_helper(app: Application, helper: Service, options: Options, project: Pr
 def _add_mount(app: Application, service: Service, mount: Mount, options: Options, project: Project) -> None:
     """Add a mount to the ``volumes`` or the ``settings`` in ``options``."""
     place, report = f"{service.name}.{mount.key} ({mount.target})", project.report
-    # In Compose such paths mean the server. Here they would mean the operator's computer.
-    path = None if mount.source.startswith("~") else project.reader.resolve(project.folder / mount.source)
+    # In Compose such paths mean the server. Here they would mean the operator's computer. A private path is unknown.
+    is_elsewhere = mount.source.startswith("~") or "«" in mount.source
+    path = None if is_elsewhere else project.reader.resolve(project.folder / mount.source)
     # If the source is not there, guess from its name: app.conf and Caddyfile are files, but conf.d is a folder.
     has_file_name = re.search(r"[^./]\.(?!d$)\w+$|file$", mount.target if "«" in mount.source else mount.source)
     is_folder = path and os.path.isdir(path)  # noqa: PTH112 (Path.is_dir raises PermissionError)

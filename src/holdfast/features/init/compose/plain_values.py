@@ -43,6 +43,9 @@ _CONNECTION_WORD = re.compile(
 
 def is_plain(name: str, value: str, key: str = "") -> bool:
     """Return whether a variable's value is plainly harmless where it is used: in the Compose key ``key``, if any."""
+    if key == "image" and "/" in value:
+        # The name of an image is sent to its registry, which must not learn a path or a URL.
+        return False
     forms = [form for names, form in _FORMS_BY_NAME.items() if re.fullmatch(names, name.lower())]
     return any(re.fullmatch(form, value, re.IGNORECASE) for form in (*forms, FORMS_BY_KEY.get(key, "")))
 
