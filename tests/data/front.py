@@ -17,7 +17,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
 
-DOOR, NOWHERE, APP, HEALTH, BALANCER, ELSEWHERE = 1443, 7999, 7990, 7991, 7992, 7993
+DOOR, NOWHERE, APP, HEALTH, BALANCER, ELSEWHERE, KEPT = 1443, 7999, 7990, 7991, 7992, 7993, 7994
 SCRIPT = "Sec-Fetch-Dest: script"
 
 
@@ -114,6 +114,7 @@ def settings(folder: Path) -> Path:
         (r"include \S+/ipv6-\S+;", ""),
         (r"127\.0\.0\.1:7903", f"127.0.0.1:{NOWHERE}"),
         (r"127\.0\.0\.1:7910", f"127.0.0.1:{ELSEWHERE}"),
+        (r"listen 7911", f"listen {KEPT}"),
         (r"/run/haproxy", str(folder)),
         (r"pid /run/nginx\.pid", f"pid {folder}/pid"),
         (r"/var/cache/nginx", f"{folder}/cache"),
@@ -136,7 +137,7 @@ def ask(*lines: str, body: str = "") -> str:
 def get(path: str, *headers: str) -> str:
     """Return status and release of what an ordinary visitor gets."""
     head, _, text = ask(f"GET {path} HTTP/1.1", "Host: shop.example", *headers).partition("\r\n\r\n")
-    return f"{head.split()[1]} {text.split()[0]}"
+    return " ".join((head.split()[1], *text.split()[:1]))
 
 
 def poisoned() -> list[str]:
@@ -165,7 +166,7 @@ def poisoned() -> list[str]:
 
 def release(all_servers: list[Server], folder: Path) -> dict[str, object]:
     """Change the servers one by one; return what visitors get meanwhile and afterwards."""
-    before = [get("/file.old.css"), get("/short.old.js", SCRIPT), get("/short.old.png", "Sec-Fetch-Dest: image")]
+    before = [get("/file.old.css"), get("/short.old.4f2a.js", SCRIPT), get("/short.old.png", "Sec-Fetch-Dest: image")]
     all_servers[0].release = "new"
     ordinary = {get("/page.new") for _ in range(30)}
     (folder / "releases").mkdir()
@@ -182,7 +183,7 @@ def release(all_servers: list[Server], folder: Path) -> dict[str, object]:
     for each in all_servers:
         each.release = "new"
     time.sleep(1.1)
-    after = [get("/file.old.css"), get("/short.old.js"), get("/short.old.png", "Sec-Fetch-Dest: image")]
+    after = [get("/file.old.css"), get("/short.old.4f2a.js"), get("/short.old.png", "Sec-Fetch-Dest: image")]
     seen = {"files": files, "ordinary": sorted(ordinary), "pages": sorted(pages), "posts": sorted(posts)}
     return {"before": before, **seen, "nowhere": sorted(nowhere), "after": after}
 

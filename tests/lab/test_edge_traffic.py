@@ -79,7 +79,7 @@ def test_strangers_and_releases_spoil_no_page(cluster: LabCluster) -> None:
     program = (Path(__file__).parents[1] / "data/front.py").read_text()
     found = json.loads(cluster.inside("a", "python3", "-", stdin=program, timeout_s=60))
     assert found["poisoned"] == []
-    assert found["before"] == ["200 old.css", "200 old.js", "200 old.png"]
+    assert found["before"] == ["200 old.css", "200 old.4f2a.js", "200 old.png"]
     # One of three servers has the new release: each of them is asked for a file, and in such a time for a page, too.
     assert found["files"] == {"200 old.js": 9, "200 new.js": 9}
     assert found["ordinary"] == ["200 new", "404 none"], "else each 404 would cost three answers at all times"
@@ -87,7 +87,7 @@ def test_strangers_and_releases_spoil_no_page(cluster: LabCluster) -> None:
     assert found["posts"] == ["200", "404"], "nobody knows what a second one would do"
     assert found["nowhere"] == ["404"]
     # Tabs that are open keep their scripts; a picture may have been removed on purpose.
-    assert found["after"] == ["200 old.css", "200 old.js", "404 none"]
+    assert found["after"] == ["200 old.css", "200 old.4f2a.js", "404"]
     assert found["uploads"] == {"taken": 64, "429": 16}
     # Each worker of nginx writes its own buffer, in any order.
     assert sorted(found["logged"]) == ["/***", "/reset"]

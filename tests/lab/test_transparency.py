@@ -155,7 +155,7 @@ def write_sources(folder):
         (folder / name / "static").mkdir()
         (folder / name / "static/site.css").write_text("a { color: red }\n" * 500)
         (folder / name / "static/logo.svg").write_text("<svg></svg>\n" * 500)
-    for name in ("app.js", "immutable.js", "old.js", "leak.js"):
+    for name in ("app.js", "immutable.js", "old.4f2a.js", "leak.4f2a.js"):
         (folder / "reflector/static" / name).write_text("one")
     for name in ("box", "paged"):
         subprocess.run(("cp", "--recursive", folder / "reflector", folder / name), check=True)
@@ -275,22 +275,22 @@ def test_a_release_ends_what_is_cached_but_open_tabs_keep_their_scripts(site):
     def contents(*names):
         return {script(name, way=way).content for name in names for way in EDGES}
 
-    assert contents("app.js", "immutable.js", "leak.js") == {b"one"}
+    assert contents("app.js", "immutable.js", "leak.4f2a.js") == {b"one"}
     # Only one edge host sees this file.
-    old_time = script("old.js").header("last-modified")
+    old_time = script("old.4f2a.js").header("last-modified")
     for name in ("app.js", "immutable.js"):
         (site.folder / "reflector/static" / name).write_text("two")
-    for name in ("old.js", "leak.js"):
+    for name in ("old.4f2a.js", "leak.4f2a.js"):
         (site.folder / "reflector/static" / name).unlink()
     site.holdfast("release", "-y", "--app", "app")
     assert contents("app.js", "immutable.js") == {b"two"}
-    assert contents("old.js", "leak.js") == {b"one"}
-    assert script("old.js", f"If-Modified-Since: {old_time}").status == 304
-    assert script("old.js", "Cache-Control: no-cache").content == b"one"
+    assert contents("old.4f2a.js", "leak.4f2a.js") == {b"one"}
+    assert script("old.4f2a.js", f"If-Modified-Since: {old_time}").status == 304
+    assert script("old.4f2a.js", "Cache-Control: no-cache").content == b"one"
 
-    assert "withdrawn: 2" in site.holdfast("app", "purge", "--app", "app", "/static/leak.js").stderr
-    assert {script("leak.js", way=way).status for way in EDGES} == {404}
-    assert contents("old.js") == {b"one"}
+    assert "withdrawn: 2" in site.holdfast("app", "purge", "--app", "app", "/static/leak.4f2a.js").stderr
+    assert {script("leak.4f2a.js", way=way).status for way in EDGES} == {404}
+    assert contents("old.4f2a.js") == {b"one"}
 
     new_time = script("app.js").header("last-modified")
     site.holdfast("release", "rollback", "-y", "--app", "app")

@@ -247,7 +247,9 @@ def _error_text(error: Any) -> str:
     if error_type in {"value_error", "assertion_error"}:
         return str(context.get("error", error["msg"]))
     if error_type in {"literal_error", "enum"}:
-        return f"must be {context['expected']}" + _choice_suggestion(error["input"], context["expected"])
+        # Pydantic spells a boolean as Python does.
+        expected = "false" if context["expected"] == "False" else context["expected"]
+        return f"must be {expected}" + _choice_suggestion(error["input"], context["expected"])
     if error_type == "string_pattern_mismatch":
         return f"must have the form {context['pattern']}"
     if error_type == "too_short":

@@ -6,7 +6,14 @@ from holdfast.config.spec import Spec
 from holdfast.core.contract.hooks.visits import Guard
 from holdfast.core.contract.services import ServiceOptions
 
-_ACCESS_OPTIONS = ("passwords", "allow")
+# The edge's options that close places, each with the value that opens a longer path again. For `allow`, false would
+# read as "allow nobody".
+OPENING_VALUES: Mapping[str, object] = {"passwords": False, "allow": "anybody"}
+
+
+def is_opening(value: object) -> bool:
+    """Return whether a rule with this value opens its place."""
+    return value in OPENING_VALUES.values()
 
 
 def list_guards(spec: Spec, private_path: str) -> tuple[Guard, ...]:
@@ -15,15 +22,15 @@ def list_guards(spec: Spec, private_path: str) -> tuple[Guard, ...]:
     has_any_name = any(not options.domains and not options.clients for options in applications)
     guards: list[Guard] = [(("", private_path.rstrip("/")),)] if private_path else []
     for edge in spec.of_kind("edge"):
-        for option in _ACCESS_OPTIONS:
+        for option in OPENING_VALUES:
             guards += _read_rules(getattr(edge.options, option, {}), has_any_name)
     return tuple(guards)
 
 
 def _read_rules(rules: Mapping[str, object], has_any_name: bool) -> Iterator[Guard]:
-    """Yield a guard for each rule of one option. A rule with the value False opens a longer path again."""
-    openings = [_split_place(text) for text in sorted(rules) if rules[text] is False]
-    for domain, path in (_split_place(text) for text in sorted(rules) if rules[text] is not False):
+    """Yield a guard for each rule of one option."""
+    openings = [_split_place(text) for text in sorted(rules) if is_opening(rules[text])]
+    for domain, path in (_split_place(text) for text in sorted(rules) if not is_opening(rules[text])):
         # A path is closed under every name, and so is an application that answers to any.
         closed_domain = "" if path or has_any_name else domain.removeprefix("www.")
         yield ((closed_domain, path), *(opening for opening in openings if opening[1].startswith(f"{path}/")))

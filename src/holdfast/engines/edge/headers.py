@@ -17,7 +17,11 @@ REMOVED_HEADERS = (
     *("X-Forwarded-Ssl", "X-Forwarded-Uri", "X-Original-Url", "X-Rewrite-Url", "Proxy"),
 )
 # No other spelling of these may reach an application.
-RESERVED_HEADERS = (*REPLACED_HEADERS, *REMOVED_HEADERS, "Content-Length", "Transfer-Encoding")
+# gunicorn cuts SCRIPT_NAME off the path, which would lead a visitor around the edge's rules.
+RESERVED_HEADERS = (
+    *(*REPLACED_HEADERS, *REMOVED_HEADERS),
+    *("Content-Length", "Transfer-Encoding", "Script-Name", "Path-Info"),
+)
 # The cookie that names a visitor's server is this prefix followed by the application's name.
 STICKY_COOKIE = "holdfast-server-"
 

@@ -27,16 +27,17 @@ def state(path):
 
 
 def test_a_release_makes_copies_stale_and_ends_old_ones(tmp_path):
-    key = "|app https://shop.example/a.js"
+    key = "hashed |app https://shop.example/a.4f2a.js"
     copies = (
         store(tmp_path, key),
         store(tmp_path, key, -DAY_S),
         store(tmp_path, key, -8 * DAY_S),
         store(tmp_path, key, file_format=6),
         store(tmp_path, "|app-blog https://blog.example/a.js"),
+        store(tmp_path, "plain |app https://shop.example/a.js"),
     )
     expire(tmp_path, "app", 7 * DAY_S)
-    assert list(map(state, copies)) == ["stale", "stale", "withdrawn", "withdrawn", "fresh"]
+    assert list(map(state, copies)) == ["stale", "stale", "withdrawn", "withdrawn", "fresh", "withdrawn"]
     assert all(path.read_bytes().endswith(b"body") for path in copies)
 
 

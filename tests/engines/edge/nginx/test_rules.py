@@ -1,4 +1,4 @@
-"""Rules at the edge in the cluster file. tests/lab/test_edge_rules.py has what visitors get."""
+"""Rules at the edge in the cluster file. test_real_edge.py has what visitors get."""
 
 import re
 
@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.config.errors import SpecError
 from holdfast.config.load import load
-from holdfast.engines.edge.nginx.rules import template_values
+from holdfast.engines.edge.nginx.access import find_guards
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names, weaknesses
 from tests.support.cluster_files import build_spec, cluster_file
 
@@ -28,10 +28,17 @@ def text_of(rules, domains="a.org, b.org"):
             for target in ("", "new", "//b.org", "/a b", "/*/b")
         ),
         *((f"allow: {{'{place}': [10.0.0.1]}}", "must be a place") for place in ("/a?b", "/*/a", "/a/../b", "/a b")),
-        (f"allow: {{{'/a' * 30}: [10.0.0.1]}}", "too long"),
+        (f"allow: {{{'/a' * 70}: [10.0.0.1]}}", "too long"),
         ("allow: {admin: [10.0.0.1]}", "no application has the domain admin"),
         ("passwords: {c.org/admin: file}", "no application has the domain c.org"),
         ("allow: {/admin: []}", "allow"),
+        ("allow: {/: [10.0.0.1], /hook: false}", "anybody"),
+        ("passwords: {/: file, /hook: true}", "false"),
+        ("passwords: {/admin: file, /hook: false}", "no rule of `passwords` closes"),
+        ("passwords: {/: file}, allow: {/hook: anybody}", "no rule of `allow` closes"),
+        ("passwords: {a.org/admin: file, /admin: false}", "no rule of `passwords` closes"),
+        (f"headers: {{/: {{X-A: '{'$' * 500}'}}}}", "too long"),
+        ("redirects: {/a: '/b?c=/*'}", "must be a target"),
         ("headers: {/: {Content-Length: 1}}", "cannot set this header"),
         ("headers: {/: {'X: Y': a}}", "a header's name"),
         ('headers: {/: {X-A: "a\\nSet-Cookie: b"}}', "one line"),
@@ -53,12 +60,13 @@ def test_a_redirected_domain_gets_a_certificate():
         ("a.org", "a.org, www.a.org, b.org", ["a.org/", "www.a.org/x"], ["b.org/", "a.org.b.org/"]),
         ("a.org/x", "a.org, '*.b.org'", ["a.org/x", "c.b.org/X/y"], ["a.org/", "a.org/xy"]),
         ("a.org/x", "", ["10.5.0.1/x", "b.org/x"], ["a.org/"]),
-        ("/caf%C3%A9/*", "a.org", ["a.org/caf%c3%a9"], ["a.org/caf"]),
+        ("/caf%C3%A9/*", "a.org", ["a.org/caf\xc3\xa9"], ["a.org/caf"]),
     ],
 )
 def test_no_other_name_leads_around_a_rule(place, domains, closed, still_open):
     spec = build_spec(text_of(f"allow: {{'{place}': [10.0.0.1]}}", domains))
-    [(patterns, _)] = template_values(spec, NginxOptions.of(spec.layers["edge"]))["address_rules"]
+    [guard] = find_guards(spec, NginxOptions.of(spec.layers["edge"]).allow)
+    patterns = list(map(guard.pattern, guard.domains))
     assert [url for url in closed + still_open if re.match("|".join(patterns), url, re.IGNORECASE)] == closed
 
 
@@ -66,6 +74,20 @@ def test_no_other_name_leads_around_a_rule(place, domains, closed, still_open):
 def test_an_open_name_of_a_closed_site_is_reported(more, count):
     spec = build_spec(text_of("allow: {a.org: [10.0.0.1]}" + more))
     assert sum("is open at b.org" in each.message for each in weaknesses(spec, spec.layers["edge"])) == count
+
+
+@pytest.mark.parametrize(
+    ("rules", "remedy"),
+    [
+        ("passwords: {/wp-admin: file}", "add `/wp-admin/admin-ajax.php: false`"),
+        ("allow: {a.org/blog/wp-admin/*: [10.0.0.1]}", "add `a.org/blog/wp-admin/admin-ajax.php: anybody`"),
+        ("passwords: {/wp-admin: file, /wp-admin/admin-ajax.php: false}", None),
+    ],
+)
+def test_a_closed_dashboard_of_wordpress_names_the_script_for_forms(rules, remedy):
+    spec = build_spec(text_of(rules))
+    findings = weaknesses(spec, spec.layers["edge"])
+    assert next((each.remedy for each in findings if "admin-ajax.php" in each.message), None) == remedy
 
 
 @pytest.mark.parametrize(

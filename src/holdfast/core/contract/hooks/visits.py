@@ -54,7 +54,8 @@ def _may_lead_below(path: str, closed_path: str) -> bool:
     """Return whether an application may take a plain path for ``closed_path``, or for something below it."""
     # Servers find /a.html at /a too.
     remaining = re.sub(r"(/index)?\.(html|php)$", "", closed_path).split("/")[1:]
-    for segment in path.split("/")[1:]:
+    # Symfony needs no slash after the name of its script.
+    for segment in re.sub(r"\.php(?=[^/])", ".php/", path).split("/")[1:]:
         # /admin.json counts as /admin, but /administration does not.
         if remaining and re.match(re.escape(remaining[0]) + r"(?![a-z0-9_-])", segment):
             del remaining[0]

@@ -5,7 +5,7 @@ from holdfast.engines.edge.nginx.build import build, declare, drain, drain_host
 from holdfast.engines.edge.nginx.faults import faults
 from holdfast.engines.edge.nginx.own_certificate import check_user_files, user_files
 from holdfast.engines.edge.nginx.probes import inspections, probes, requests, traffic
-from holdfast.engines.edge.nginx.spec import NginxOptions, check, outage, weaknesses
+from holdfast.engines.edge.nginx.spec import NginxOptions, check, new_defaults, outage, weaknesses
 from holdfast.engines.edge.nginx.symptoms import SYMPTOMS
 
 component = Component(
@@ -33,6 +33,7 @@ component = Component(
         ),
         check=check,
         weaknesses=weaknesses,
+        new_defaults=new_defaults,
         outage=outage,
         files=user_files,
         check_files=check_user_files,

@@ -43,7 +43,7 @@ from holdfast.core.contract.thresholds import (
     UPLOADS_REFUSED_PERCENT,
 )
 from holdfast.engines.edge.headers import REMOVED_HEADERS, RESERVED_HEADERS, STICKY_COOKIE, look_alikes
-from holdfast.engines.edge.nginx import listeners, rules
+from holdfast.engines.edge.nginx import access, listeners, rules
 from holdfast.engines.edge.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.engines.edge.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
@@ -54,6 +54,7 @@ CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # The password file of a staging copy is this prefix followed by the copy's name.
 HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
+GUESSES_SCRIPT = f"{FOLDER}/guesses.js"
 RELOAD_PROGRAM, RESTART_PROGRAM = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
 FINISH_PROGRAM = "/usr/local/lib/holdfast/edge-finish"
 CONNECTION_LIMIT_RULES, RESTART_HOLD_RULES = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
@@ -73,6 +74,8 @@ LOCAL_NAME = "edge.holdfast.internal"
 # The port of a local server that answers every request with 404. It is the upstream for requests in which another
 # edge host asks for a cached asset. On a 404, nginx serves its cached copy, even a stale one.
 NOT_FOUND_PORT = 7903
+# The port at which other edge hosts ask for a cached asset.
+KEPT_PORT = 7911
 # The port of a local server that encrypts requests for the balancers of other hosts, and the CA that verifies those.
 OTHER_BALANCERS_PORT, CLUSTER_CA = 7910, "/etc/nginx/tls/cluster-ca.crt"
 # The access log has one JSON object per line.
@@ -90,7 +93,8 @@ LOG_FILE_MB, LOGS_MB = 100, 500
 WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
 # The kinds of static assets, as nginx.conf names them. The request header Sec-Fetch-Dest decides between "code"
 # (scripts, styles and fonts) and "picture". "unsaid" is code that is recognised only by its file extension.
-ASSET_KINDS = ("code", "picture", "unsaid")
+# Each comes with whether its copies are still served after the application has deleted the file.
+ASSET_KINDS = (("code", False), ("code", True), ("picture", False), ("unsaid", False), ("unsaid", True))
 ASSET_CACHE, PAGE_CACHE = "/var/cache/nginx", "/var/cache/nginx-pages"
 # How long the scripts and styles of an earlier release are kept for open tabs.
 KEPT_DAYS = 7
@@ -128,6 +132,12 @@ class DetourTerms(Terms):
     kind = "detour"
 
 
+class KeptAssetsTerms(Terms):
+    """An edge host's cached assets, for the edge hosts that lack one."""
+
+    kind = "kept-assets"
+
+
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
     # `EdgeTerms` tell other components how to check the public port. They also name the unit, so that those
@@ -139,6 +149,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
         Need("http", starts_first=False, connects=False),
         Need("balancer", starts_first=False),
         Need(DetourTerms.kind, scope="here"),
+        Need(KeptAssetsTerms.kind, starts_first=False),
         Need("public-certificate", optional=True, connects=False),
         *((Need("staging", starts_first=False, optional=True),) if spec.stagings else ()),
         *(Need("tls-proxy", name, optional=True) for name, staging in spec.stagings.items() if staging.domain),
@@ -146,8 +157,11 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     offers = (*public_offers, Offer(ACCESS_LOG, NOT_FOUND_PORT))
     # Balancers trust what arrives through this port, so only nginx may use it.
     detour = Offer(DetourTerms(), OTHER_BALANCERS_PORT, unauthenticated=True)
+    kept_assets = Offer(KeptAssetsTerms(), KEPT_PORT, unauthenticated=True)
     admissions = listeners.admissions(NginxOptions.of(layer))
-    declaration = Declaration((*offers, detour), needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
+    declaration = Declaration(
+        (*offers, detour, kept_assets), needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions
+    )
     return with_relay(declaration) if spec.sites else declaration
 
 
@@ -185,7 +199,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _file_with_reload(CLUSTER_CA, value_mark("pki/ca.crt")),
         Directory(FOLDER),
         *map(_build_staging_password, context.bindings_of(StagingTerms)),
-        *_build_password_files(options),
+        *_build_passwords(options),
         *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
         _file_with_reload(CONFIG, _render("nginx.conf.j2", **_template_values(context, options))),
         _file_with_reload(
@@ -218,9 +232,13 @@ def _build_staging_password(staging: Binding[StagingTerms]) -> File:
     return File(f"{HTPASSWD_PREFIX}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
 
-def _build_password_files(options: NginxOptions) -> Iterator[Part]:
-    for name in sorted(set(options.passwords.values())):
-        path = rules.password_path(name)
+def _build_passwords(options: NginxOptions) -> Iterator[Part]:
+    """Yield the htpasswd files, and the script that limits guessing."""
+    if options.password_files:
+        script = _render("guesses.js.j2", at_once=access.GUESSES_AT_ONCE, interval_s=access.GUESS_INTERVAL_S)
+        yield from (Package("libnginx-mod-http-js"), _file_with_reload(GUESSES_SCRIPT, script))
+    for name in sorted(set(options.password_files.values())):
+        path = access.password_path(name)
         secret = Secret(f"edge/{path.rpartition('/')[2]}", file=name)
         yield from (secret, File(path, value_mark(secret.name), group=USER, mode=0o640, sensitive=True))
 
@@ -278,13 +296,14 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "options": options,
         "routes": routes(context),
         "default_app": default_app,
-        "private_paths": rules.private_path_patterns({name: app.private_path for name, app in terms_by_app.items()}),
+        "guesses_script": GUESSES_SCRIPT,
         "staging_copies": context.bindings_of(StagingTerms),
         "staging_tls_ports": _staging_tls_ports(context),
         "cluster_ca": CLUSTER_CA,
         "other_balancers_port": OTHER_BALANCERS_PORT,
         "htpasswd_prefix": HTPASSWD_PREFIX,
         "not_found_port": NOT_FOUND_PORT,
+        "kept_port": KEPT_PORT,
         "hosts": sorted({app.host.name for app in applications}),
         "stream_idle_s": STREAM_IDLE_S,
         "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
@@ -311,7 +330,8 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "relay": relay_of(context),
         "worker_shutdown_s": WORKER_SHUTDOWN_S,
         **_certificate_values(context),
-        **rules.template_values(context.spec, options),
+        **access.template_values(context.spec, options, terms_by_app),
+        **rules.template_values(options),
     }
 
 

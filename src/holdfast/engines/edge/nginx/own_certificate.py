@@ -7,7 +7,7 @@ from itertools import chain
 from holdfast.common.finding import Finding
 from holdfast.config.options import key_files
 from holdfast.config.spec import Layer, Problem, Spec
-from holdfast.engines.edge.nginx.rules import check_password_file
+from holdfast.engines.edge.nginx.access import check_password_file
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
 
 
@@ -17,7 +17,7 @@ def user_files(layer: Layer) -> Mapping[str, str]:
     tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
     sections = {"announce": options.announce, "acme_dns": options.acme_dns, "acme_account": options.acme_account}
     keys = {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
-    return tls_files | keys | {f"passwords.{place}": path for place, path in options.passwords.items()}
+    return tls_files | keys | {f"passwords.{place}": path for place, path in options.password_files.items()}
 
 
 def check_user_files(
@@ -38,7 +38,7 @@ def check_user_files(
         key_formats["announce.key"] = key_files.TOKEN if announce.provider else key_files.ANY
     key_problems = key_files.find_malformed_files(layer, texts, key_formats)
     password_problems = (
-        check_password_file(layer, place, texts[f"passwords.{place}"]) for place in options.passwords
+        check_password_file(layer, place, texts[f"passwords.{place}"]) for place in options.password_files
     )
     problems: tuple[Problem | Finding, ...] = (*key_problems, *chain(*password_problems))
     if "certificate" not in texts:

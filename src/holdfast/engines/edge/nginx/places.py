@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import dataclass
-from typing import Annotated, Self
+from typing import Annotated, Literal, Self
 from urllib.parse import unquote_to_bytes
 
 from pydantic import AfterValidator, Field
@@ -10,7 +10,9 @@ from pydantic import AfterValidator, Field
 from holdfast.config.fields import FieldError, Network, Section, Text, check_app_domain, matching, quote_input
 
 _PATH = r"(/(?!\.\.?(/|$))([\w.~!$&'()+,=:@-]|%[0-9A-Fa-f]{2})+)*(/|/\*)?"
-# Each character becomes a pattern of its spellings, and nginx reads no word of more than 4096 characters.
+# nginx reads no word of more than 4096 characters. This leaves room for what templates add.
+WORD_MAX = 3700
+# Each character becomes a pattern of its spellings, which must fit into a word.
 _PATH_MAX = 150
 _TARGET = r"((https?://)?[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+(:[0-9]+)?|(?=/(?!/)))(/[!-~]{0,1000})?"
 # These describe one response or its connection, or steer the edge itself.
@@ -40,9 +42,14 @@ class Place:
         return cls(domain.lower(), f"/{path}".removesuffix("*").rstrip("/"), not slash or path.endswith("*"))
 
     @property
-    def rank(self) -> tuple[int, bool, bool, bool]:
+    def rank(self) -> tuple[int, bool, bool]:
         """A key that sorts the most specific place first."""
-        return -len(unquote_to_bytes(self.path)), self.is_tree, not self.domain, "*" in self.domain
+        return -len(unquote_to_bytes(self.path)), not self.domain, "*" in self.domain
+
+
+def host_pattern(domain: str) -> str:
+    """Return the pattern of the host names that a place's domain stands for."""
+    return re.escape(domain).replace(r"\*", "[^./]++") if domain else "[^/]*+"
 
 
 def _check_place(text: str) -> str:
@@ -60,7 +67,7 @@ def _check_place(text: str) -> str:
 
 
 def _check_target(text: str) -> str:
-    if not re.fullmatch(_TARGET, text) or "*" in text.removesuffix("/*"):
+    if not re.fullmatch(_TARGET, text) or "*" in re.sub(r"^([^?#]*)/\*(?=[?#]|$)", r"\1", text):
         examples = "/new, example.org, or https://example.org/new/*"
         raise FieldError(f"must be a target such as {examples}, not {quote_input(text)}", "percent-encode spaces")
     return text
@@ -88,16 +95,23 @@ class RuleOptions(Section):
         default_factory=dict,
         description="Permanent redirects: `{www.example.org: example.org, /old: /new, /blog/*: /news/*}`.",
     )
-    passwords: dict[PlaceText, Annotated[str, Field(min_length=1)]] = Field(
+    passwords: dict[PlaceText, Annotated[str, Field(min_length=1)] | Literal[False]] = Field(
         default_factory=dict,
-        description="Asks for a login from an htpasswd file beside this file: `{example.org/admin: team.htpasswd}`.",
+        description="Asks for a login from an htpasswd file beside this file: `{example.org/admin: team.htpasswd}`. "
+        "`false` opens a longer path again.",
     )
-    allow: dict[PlaceText, Annotated[tuple[Network, ...], Field(min_length=1)]] = Field(
+    allow: dict[PlaceText, Annotated[tuple[Network, ...], Field(min_length=1)] | Literal["anybody"]] = Field(
         default_factory=dict,
-        description="The only addresses that may visit a site or a path: `{example.org/admin: [203.0.113.0/24]}`.",
+        description="The only addresses that may visit a site or a path: `{example.org/admin: [203.0.113.0/24]}`. "
+        "`anybody` opens a longer path again.",
     )
     headers: dict[PlaceText, dict[HeaderName, HeaderValue]] = Field(
         default_factory=dict,
         description="Response headers, which replace the application's: `{example.org: {X-Frame-Options: DENY}}`. An "
         "empty value removes the header.",
     )
+
+    @property
+    def password_files(self) -> dict[str, str]:
+        """The names of the htpasswd files, by place."""
+        return {place: name for place, name in self.passwords.items() if name}

@@ -9,13 +9,15 @@ from pydantic import Field
 from holdfast.common.domains import covers, is_wildcard
 from holdfast.common.finding import Finding
 from holdfast.config.fields import Domain, Network, UrlPath
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.floating_address import find_vip_error
 from holdfast.config.spec import ApplicationOptions, EdgeOptions, Layer, Problem, Spec
 from holdfast.config.validation.command_checks import script_findings
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
+from holdfast.engines.edge.nginx import access
 from holdfast.engines.edge.nginx.places import Place, RuleOptions
-from holdfast.engines.edge.nginx.rules import check_rules, find_open_names
+from holdfast.engines.edge.nginx.rules import check_rules
 
 # How soon an external load balancer stops using a dead host, given the health check in docs/how-to/real-servers.md.
 # This value is assumed, not measured.
@@ -67,7 +69,7 @@ class NginxOptions(RuleOptions, EdgeOptions):
     requests_per_minute: dict[UrlPath, Annotated[int, Field(ge=1, le=60000)]] = Field(
         default_factory=dict,
         description="The limit on requests per minute from one client address, by path prefix: `{/login: 30}`. "
-        "Further requests get a 429. Use it to slow down password guessing.",
+        "Further requests get a 429. Use it to slow down guessing at an application's own login.",
     )
     hsts_days: int | None = Field(
         default=None,
@@ -117,6 +119,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if vip_error := find_vip_error(spec.by_site[0]):
         yield Problem((*path, "vip"), *vip_error)
     yield from check_rules(spec, layer, options)
+    yield from access.check_access(spec, layer, options)
 
     if options.certificate and options.acme:
         yield Problem((*path, "acme"), "`certificate` and `acme` are both given", "leave one of them out")
@@ -150,7 +153,8 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         message = "no floating address: clients of an edge host that dies are not redirected to another one"
         remedy = "set `vip` to a floating address; or name a load balancer in `trusted_proxies`"
         yield Finding(message, ", ".join(hosts), remedy)
-    yield from find_open_names(spec, layer, options)
+    yield from access.find_open_names(spec, layer, options)
+    yield from access.find_closed_forms(spec, layer, options)
     has_domains = any(ApplicationOptions.of(application).domains for application in spec.of_kind("app"))
     if options.server_name != "_" and has_domains and not covers(spec.domains, options.server_name.lower()):
         message = f"visitors of {options.server_name} get a 404: no application has this domain"
@@ -208,6 +212,23 @@ def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]
         yield "read_timeout_s", f"every page that takes over {options.read_timeout_s} s fails", "remove this option"
     if options.max_body_size.endswith("k") and int(options.max_body_size[:-1]) < 16:
         yield "max_body_size", f"forms of more than {options.max_body_size} get a 413", "write 1m or more"
+
+
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Yield what version 2.1 has changed at the edge. None of it can be turned off."""
+    options = NginxOptions.of(layer)
+    effect = "after a release, a tab that is still open gets a 404 for a deleted app.js, but still gets app.4f2a.js"
+    yield NewDefault("the edge keeps a deleted file only if its name has a hash", effect, "", since=(2, 1))
+    has_metrics = any(getattr(application.options, "metrics", "") for application in spec.of_kind("app"))
+    if has_metrics or any(Place.parse(text).path for text in (*options.passwords, *options.allow)):
+        effect = (
+            f"a path of over {access.PATH_MAX_BYTES} bytes gets a 414; one that begins with //, or has a backslash, "
+            "a ; before a slash, or a character that is encoded twice, gets a 400"
+        )
+        yield NewDefault("a site with closed paths refuses odd paths", effect, "", since=(2, 1))
+    if options.passwords:
+        effect = f"after {access.GUESSES_AT_ONCE} wrong ones, an address may try once in {access.GUESS_INTERVAL_S} s"
+        yield NewDefault("the edge limits the guessing of passwords", effect, "", since=(2, 1))
 
 
 def outage(context: Context, loss: Loss) -> Outage:

@@ -1,6 +1,6 @@
 """End the copies of an application's responses in the edge's caches. Debian's nginx has no command for that.
 
-    expire APPLICATION          after a release: pages end, and assets are served only if the application lacks them
+    expire APPLICATION          after a release: copies end, but those with a hash in their name stay for open tabs
     purge APPLICATION [PATH…]   withdraw the copies of these paths, or all; prints how many
 
 Files are changed in place. That needs no free space, and nginx logs an error for each file that it finds missing.
@@ -25,10 +25,12 @@ KNOWN_FORMAT = 5
 # nginx treats a file of any other format as absent.
 WITHDRAWN = HEAD.pack(0, 0)
 KEY_WITHIN_BYTES = 8192
+# How the key begins if the name of the file has a hash.
+HASHED = b"\nKEY: hashed "
 
 
 def find_copies(folder: Path, application: str) -> Iterator[tuple[BinaryIO, bytes, str]]:
-    """Yield each copy of an application's responses: its open file, the file's head, and the path of its URL."""
+    """Yield each copy of an application's responses: its open file, the file's start, and the path of its URL."""
     key_pattern = re.compile(rb"[|\n]%s https?://[^/]*(/[^?\n]*)" % re.escape(application.encode()))
     for path in folder.glob("*/*/*"):
         # nginx removes files too.
@@ -36,15 +38,15 @@ def find_copies(folder: Path, application: str) -> Iterator[tuple[BinaryIO, byte
             start = file.read(KEY_WITHIN_BYTES)
             if not start.startswith(WITHDRAWN) and (key := key_pattern.search(start)):
                 file.seek(0)
-                yield file, start[: HEAD.size], key[1].decode(errors="replace")
+                yield file, start[: key.start()], key[1].decode(errors="replace")
 
 
 def expire(folder: Path, application: str, keep_s: int) -> None:
-    """Make an application's copies stale, and withdraw those that have been stale for ``keep_s``."""
+    """Withdraw an application's copies. One whose name has a hash is only made stale, and stays for ``keep_s``."""
     now = int(time.time())
-    for file, head, _ in find_copies(folder, application):
-        file_format, fresh_until = HEAD.unpack(head)
-        if file_format != KNOWN_FORMAT or fresh_until < now - keep_s:
+    for file, start, _ in find_copies(folder, application):
+        file_format, fresh_until = HEAD.unpack_from(start)
+        if HASHED not in start or file_format != KNOWN_FORMAT or fresh_until < now - keep_s:
             file.write(WITHDRAWN)
         elif fresh_until >= now:
             file.write(HEAD.pack(file_format, now - 1))

@@ -18,6 +18,8 @@ local RESERVED = {
   ["proxy"] = true,
   ["content-length"] = true,
   ["transfer-encoding"] = true,
+  ["script-name"] = true,
+  ["path-info"] = true,
 }
 
 local function dashed(name)
