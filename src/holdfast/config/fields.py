@@ -299,7 +299,8 @@ def _pattern_schema(pattern: str) -> Any:
 
 Address = Annotated[str, PlainValidator(check_address), WithJsonSchema({"type": "string", "format": "ipv4"})]
 Network = Annotated[str, AfterValidator(check_network)]
-Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 30s, 5min or 2h")]
+DURATION = r"[1-9][0-9]{0,4}(s|min|h)"
+Duration = Annotated[str, matching(DURATION, "a time such as 30s, 5min or 2h")]
 Interface = Annotated[str, AfterValidator(check_interface), _pattern_schema(INTERFACE)]
 PackageName = Annotated[str, AfterValidator(check_package), _pattern_schema(PACKAGE)]
 Domain = Annotated[str, AfterValidator(check_domain), Field(json_schema_extra={"format": "hostname"})]

@@ -17,8 +17,8 @@ import pytest
 from holdfast.config.spec import Spec
 from holdfast.core.contract.hooks.restore import RecoveryTarget
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.parts import Effect, File, values_in
-from holdfast.core.design.design import Design, make_design
+from holdfast.core.contract.parts import Effect, File, Unit, values_in
+from holdfast.core.design.design import Design, find_new_defaults, make_design
 from holdfast.core.errors import RunError
 from holdfast.features.restore.plan import build_dump_commands
 from holdfast.features.run.steps import print_lines
@@ -75,15 +75,32 @@ def test_a_copy_has_no_secret_of_production_and_no_way_to_its_data(engine: str) 
     assert not [path for path in files if "cron" in path]
 
 
-@pytest.mark.parametrize(("domain", "verdict"), [("staging.example.org", "accept"), ("", "counter reject")])
-def test_a_copy_has_productions_form_of_urls_and_a_rehearsal_no_internet(domain: str, verdict: str) -> None:
+@pytest.mark.parametrize("domain", ["staging.example.org", ""])
+def test_a_copy_has_productions_form_of_urls_and_runs_only_behind_its_fence(domain: str) -> None:
     spec = spec_of(FILE.replace("ENGINE", "postgres").replace("php: .,", "php: ., database_scheme: postgres,"))
-    design = make_design(replace(spec, stagings={"app": Staging(domain, "b")}))
-    parts = (*design.parts[COPY], *design.parts[Member("firewall", "b")])
-    text = "".join(part.content for part in parts if isinstance(part, File))
-    assert 'DATABASE_URL="postgres://' in text
-    for user, last_rule in (("app", "accept"), ("app-staging_app", verdict)):
-        assert text.partition(f"chain of-{user} {{")[2].partition("\n    }")[0].endswith(f"\n        {last_rule}")
+    parts = make_design(replace(spec, stagings={"app": Staging(domain, "b")})).parts[COPY]
+    texts = {part.path: part.content for part in parts if isinstance(part, File)}
+    assert 'DATABASE_URL="postgres://' in texts["/etc/holdfast/app-staging_app.env"]
+    fence, *units = (part.name for part in parts if isinstance(part, Unit))
+    assert (fence, len(units)) == ("app-staging_app-fence.service", 2)
+    starters = [texts[f"/etc/systemd/system/{unit}.d/holdfast.conf"] for unit in units]
+    for text in (*starters, texts["/usr/local/lib/holdfast/app-staging_app-command"]):
+        assert f"BindsTo={fence}" in text
+        assert f"After={fence}" in text
+
+
+def test_the_fence_lets_the_tunnel_carry_the_answers_of_a_copy() -> None:
+    spec = spec_of(FILE.replace("ENGINE", "postgres") + "wireguard: true\n")
+    tunnelled = make_design(replace(spec, stagings={"app": Staging("staging.example.org", "b")}))
+    for design, is_expected in ((tunnelled, True), (designs("postgres")[1], False)):
+        (rules,) = (part for part in design.parts[COPY] if isinstance(part, File) and part.path.endswith("fence.nft"))
+        assert ("udp sport 51820 accept" in rules.content) == is_expected
+
+
+def test_the_plan_for_an_older_cluster_says_that_its_copy_gets_shut() -> None:
+    without_copy, with_copy = (set(find_new_defaults(design)) for design in designs("postgres"))
+    (new_default,) = with_copy - without_copy
+    assert (new_default.change, new_default.since) == ("the staging copy of app reaches no outside service", (2, 1))
 
 
 def test_only_the_program_that_fills_a_copy_knows_the_shared_folder() -> None:

@@ -77,6 +77,10 @@ def test_a_copy_is_made_promoted_and_removed(
     assert "https://staging.example.org/  user staging, password " in desk.holdfast("staging", "login")[1]
     assert server.done[-1].endswith("staging.json fill")
 
+    # These servers report no fence, as those of version 2.0 do, whose tool does not know the subcommand.
+    assert "run holdfast apply" in desk.holdfast("staging", "open", "--for", "5min")[2]
+    assert desk.holdfast("staging", "open")[0] == Exit.USAGE
+
     shutil.copytree(source, tmp_path / "code")
     settings = dict.fromkeys(("folder", "state", "release"), str(tmp_path)) | {"user": "root", "original": "root"}
     empty: Data = {"units": [], "listens": [], "files": {}, "files_in_code": [], "load": []}

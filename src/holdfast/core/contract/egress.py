@@ -1,8 +1,17 @@
 """Rules for a host's outgoing connections within the cluster, including those to the host's own loopback address."""
 
 from dataclasses import dataclass
+from zlib import crc32
 
 from holdfast.core.contract.parts import User
+
+
+def connection_mark(user_name: str) -> int:
+    """Return the number with which rules mark the connections of an untrusted user.
+
+    It is a checksum of the name, so that it stays the same when other users are added.
+    """
+    return crc32(user_name.encode())
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,7 +24,6 @@ class UntrustedUser:
     - ``ids``: the first and last of a range of additional UIDs that run the same code, as in a container.
     - ``layer``: the layer that the code belongs to.
     - ``blocked_ports``: TCP ports that it may not reach anywhere, not even outside the cluster.
-    - ``is_isolated``: whether it may reach nothing but the member's ports and its allowed services.
     - ``local_ports``: further ports of the cluster that it may reach on this host's loopback address.
     """
 
@@ -25,7 +33,6 @@ class UntrustedUser:
     layer: str = ""
     blocked_ports: tuple[int, ...] = ()
     local_ports: tuple[int, ...] = ()
-    is_isolated: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,13 @@ VERBS = {
         ("holdfast staging create", "holdfast staging create --app blog --name try.example.org"),
     ),
     "staging login": Verb(LOOK, "The copy's address and password.", ("holdfast staging login",)),
-    "staging status": Verb(LOOK, "Which files were changed on the copy.", ("holdfast staging status",)),
+    "staging status": Verb(
+        LOOK, "Whether the copy is open, and which files were changed on it.", ("holdfast staging status",)
+    ),
+    "staging open": Verb(
+        CHANGE, "Let the copy reach outside services for a time.", ("holdfast staging open --for 30min",)
+    ),
+    "staging shut": Verb(CHANGE, "End that time now.", ("holdfast staging shut",)),
     "staging update": Verb(
         CHANGE,
         "Update WordPress, its plugins and themes on the copy.",

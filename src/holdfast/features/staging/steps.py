@@ -121,7 +121,7 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
     plan = _plan_and_show(cluster)
     confirm(f"Remove the staging copy of {layer.name}, and its unpromoted changes?", yes)
     with on_interrupt(f"run holdfast {command} again to continue"):
-        # Stop the copy first, because the apply removes the copy's firewall rules long before it stops the copy.
+        # Stop the copy first, because it would send more mail, and the apply removes its firewall rules early.
         asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(layer)))
         # Dropping the copy's mail fails if its host is gone or was never set up. In that case there is no mail.
         with suppress(RunError):

@@ -6,13 +6,12 @@ A flow is a connection that some member (a component on one host) needs.
 import re
 from dataclasses import replace
 from functools import partial
-from zlib import crc32
 
 from holdfast.config.options.folders import builder_id
 from holdfast.config.sources.recipe import BUILD_TABLE
 from holdfast.config.spec import Spec
 from holdfast.core.contract.context import FIREWALL_TABLES, TUNNEL_INTERFACE, Context, Flow
-from holdfast.core.contract.egress import EgressRules
+from holdfast.core.contract.egress import EgressRules, connection_mark
 from holdfast.core.contract.parts import Effect, File, Package, Part, Step, Unit, User, running_unit
 from holdfast.core.contract.templates import render
 from holdfast.engines.system.firewall.lockout import lockout_parts
@@ -141,9 +140,7 @@ def render_build_table(context: Context, layer: str) -> str | None:
 
 def _render_egress(spec: Spec, table: str, rules: EgressRules, builder: int | None = None) -> str:
     user_names = (allowance.untrusted.user.name for allowance in rules.allowed)
-    # The rules mark the connections of each untrusted user with a number. It is a checksum of the user's name, so
-    # that it stays the same when other users are added.
-    marks = {name: crc32(name.encode()) for name in user_names}
+    marks = {name: connection_mark(name) for name in user_names}
     values = {"table": table, "rules": rules, "members": _trusted_addresses(spec), "marks": marks}
     return render(__package__, "outgoing.nft.j2", builder=builder, **values)
 

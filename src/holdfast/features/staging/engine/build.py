@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from holdfast.common.domains import is_wildcard
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.folders import shared_folder_paths
 from holdfast.config.spec import NO_CACHE, Host, Layer, Spec
 from holdfast.core.contract.context import Binding, Context, Declaration, Need, Offer
@@ -52,7 +53,9 @@ from holdfast.engines.app.static import static_command
 from holdfast.engines.app.units import SANDBOX
 from holdfast.engines.app.workers import workers_by_unit
 from holdfast.engines.app.writable import folders_in_code
+from holdfast.features.staging.engine.fence import fence_parts
 from holdfast.features.staging.engine.names import StagingNames
+from holdfast.features.staging.engine.openings import OPEN_REQUEST, SHUT_REQUEST, UPDATE_GROUP, Opening
 from holdfast.state.staging_copies import StagingTerms
 
 # The resource limits of the copy's units. They give production priority, also when memory runs out.
@@ -85,6 +88,14 @@ def find_obstacle(spec: Spec, production: Layer) -> str:
     if len(names.user) > 32:
         return f"the copy's user {names.user} would have more than 32 characters"
     return ""
+
+
+def new_defaults(spec: Spec, production: Layer) -> Iterator[NewDefault]:
+    """Yield the changed defaults that affect an existing copy."""
+    if place(spec, production):
+        change = f"the staging copy of {production.name} reaches no outside service"
+        effect = "it restarts once; to install plugins in its browser or to try payments, run holdfast staging open"
+        yield NewDefault(change, effect, "", since=(2, 1))
 
 
 def production_domains(spec: Spec, production: Layer) -> tuple[str, ...]:
@@ -171,10 +182,8 @@ def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
             Need("shared-folder", scope="here", optional=True, connects=False),
         ),
         ports=(names.database_port,) if domain else (names.port, names.database_port),
-        # A rehearsal runs unattended, and the code or its data may have keys to a live database or service elsewhere.
         untrusted_users=tuple(
-            replace(entry, user=_without_fixed_uid(entry.user), is_isolated=not domain)
-            for entry in declaration.untrusted_users
+            replace(entry, user=_without_fixed_uid(entry.user)) for entry in declaration.untrusted_users
         ),
     )
 
@@ -197,10 +206,15 @@ def build(context: Context) -> tuple[Part, ...]:
     units = (web_unit, *workers_by_unit(app_context.layer, single=False))
     serve_script = _render(context, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT)
     environment = environment_file(app_context.layer)
-    command_script = _render(context, "run.sh.j2", properties=SANDBOX + properties, environment=environment)
+    command_script = _render(
+        context, "run.sh.j2", properties=SANDBOX + properties, environment=environment, update_group=UPDATE_GROUP
+    )
     drop_in = _render(context, "staging.conf.j2", properties=properties)
+    application_parts = build_application(app_context)
     return (
-        *(_without_fixed_uid(part) if isinstance(part, User) else part for part in build_application(app_context)),
+        *(_without_fixed_uid(part) for part in application_parts if isinstance(part, User)),
+        *fence_parts(context),
+        *(part for part in application_parts if not isinstance(part, User)),
         Secret(names.password_secret, length=20),
         Directory(names.folder, group=names.user, mode=0o750),
         *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
@@ -248,6 +262,8 @@ def _unit_properties(production: Layer, copy_layer: Layer) -> tuple[str, ...]:
         f"BindPaths={folder}/code:{working_dir(production)} {app_data_dir(copy_layer)}:{app_data_dir(production)}",
         f"BindReadOnlyPaths=-{install_dir(production)}/dependencies -{folder}/tls.crt:{CA_FILE}",
         f"ReadWritePaths={folder}/database",
+        # These daemons would look up names for the copy, as users that the fence does not stop.
+        "InaccessiblePaths=-/run/systemd/resolve/io.systemd.Resolve -/run/dbus/system_bus_socket -/run/nscd",
         *LIMITS,
     )
 
@@ -269,8 +285,9 @@ def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
     names = StagingNames(context.layer)
     ini = _render(context, "staging.ini.j2")
     yield File(names.config_path("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
-    for name in ("prepend.php", "update.php"):
-        yield File(names.config_path(name), _render(context, f"{name}.j2"))
+    yield File(names.config_path("prepend.php"), _render(context, "prepend.php.j2"))
+    updater = _render(context, "update.php.j2", open_request=OPEN_REQUEST, shut_request=SHUT_REQUEST)
+    yield File(names.config_path("update.php"), updater)
 
 
 def _render_settings(context: Context, copy_layer: Layer) -> str:
@@ -300,6 +317,11 @@ def _render_settings(context: Context, copy_layer: Layer) -> str:
         "load": (*load_command, names.config_path("database-password")) if has_database else (),
         "locks": (*locks_command, names.config_path("database-password")) if has_database else (),
         "command": names.program_path("command"),
+        "fence_unit": names.fence_unit,
+        "openings": {
+            opening: {"table": names.opening_table(opening), "file": names.opening_file(opening)}
+            for opening in Opening
+        },
     }
     for binding in context.bindings_of(SharedFolderTerms):
         if (terms := binding.offer.terms).local_copy:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from holdfast.config.options.ports import STAGING_SLOTS
 from holdfast.config.spec import Layer
 from holdfast.core.contract.programs import LIBRARY
+from holdfast.features.staging.engine.openings import Opening
 
 ROOT = "/var/lib/holdfast-staging"
 # Each copy uses one pair of ports from this range, chosen by a hash of its application's name.
@@ -71,6 +72,24 @@ class StagingNames:
         The copy's other secrets are named after environment variables. The hyphen prevents a collision with them.
         """
         return f"{self.secret_prefix}visitor-password"
+
+    @property
+    def fence_unit(self) -> str:
+        """The unit that keeps the copy from reaching other services. The copy runs only while it does."""
+        return f"{self.user}-fence.service"
+
+    @property
+    def fence_table(self) -> str:
+        """The nftables table of the fence."""
+        return f"holdfast_{self.layer}_fence"
+
+    def opening_table(self, opening: Opening) -> str:
+        """Return the nftables table of an opening in the fence."""
+        return f"holdfast_{self.layer}_open_{opening}"
+
+    def opening_file(self, opening: Opening) -> str:
+        """Return the file that defines `opening_table`."""
+        return self.config_path(f"open-{opening}.nft")
 
     def config_path(self, name: str) -> str:
         """Return the path of one of the copy's configuration files."""

@@ -7,6 +7,9 @@ tool SETTINGS note           merge the digests on standard input (JSON) into `be
 tool SETTINGS code RELEASE   replace the code with the folder RELEASE; running programs keep the former code
 tool SETTINGS migrate SECONDS COMMAND   run COMMAND, and print its duration and locks; SECONDS is `longest_lock`
 tool SETTINGS restart        restart the copy's programs
+tool SETTINGS open SECONDS   let the copy reach outside services for this time
+tool SETTINGS shut           end that time now
+tool SETTINGS update COMMAND…   run the updater, which alone may download
 
 `before` is the baseline: the digests of the code as it was copied or last promoted. To *promote* a file is to take
 it from the copy back to production.
@@ -30,8 +33,11 @@ from pathlib import Path
 
 from holdfast.common.stored_keys import stored_keys
 from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
+from holdfast.features.staging.engine.openings import Opening
+from holdfast.features.staging.engine.service.opening import OpeningRules, run_updater
 from holdfast.host import commands, disks, files, records
 from holdfast.host.errors import HostError
+from holdfast.host.locks import hold_lock
 from holdfast.host.packing import SLOW_READ_NOTICE, retry_on_deleted_files
 from holdfast.host.peers import accepts_connections
 from holdfast.host.waiting import FOREVER, holds_within, polls
@@ -75,6 +81,7 @@ class StagingSettings:
     - ``runner``: the program that runs a command as the copy.
     - ``local_copies``, ``check_copy_argv``: where this host's own disk has each shared upload folder, and the command
       that guards the reading; see `SharedFolderTerms`.
+    - ``fence_unit``, ``openings``: the unit that shuts the copy in, and the rules of each `Opening`.
     """
 
     user: str
@@ -91,6 +98,8 @@ class StagingSettings:
     runner: str = ""
     local_copies: dict[str, Path] = field(default_factory=dict)
     check_copy_argv: tuple[str, ...] = ()
+    fence_unit: str = ""
+    openings: dict[str, OpeningRules] = field(default_factory=dict)
 
     @property
     def code_dir(self) -> Path:
@@ -216,6 +225,8 @@ def fill(settings: StagingSettings, settings_path: str, dump_argv: Sequence[str]
     """
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
+        # Loading a dump can run its functions. The restart also ends all openings, and the commands of `staging run`.
+        commands.systemctl("restart", settings.fence_unit, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
         baseline = retry_on_deleted_files(partial(copy_code_and_uploads, settings, settings_path), HostError)
         if settings.load_command:
             copy_database(settings, dump_argv)
@@ -285,6 +296,13 @@ def migrate(settings: StagingSettings, longest_lock_s: float, command: str) -> N
         print("it held no lock long enough to be seen")
 
 
+def update(settings: StagingSettings, argv: Sequence[str]) -> int:
+    """Run the updater as the copy, and return its exit code. Raises HostError, OSError."""
+    # A second updater would start while the first one has the fence open.
+    with hold_lock(settings.folder / "update.lock", timeout_s=0):
+        return run_updater(settings.openings[Opening.UPDATE], ("env", "HOLDFAST_UPDATER=yes", settings.runner, *argv))
+
+
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
     """Yield each code file's name, digest and size.
 
@@ -331,6 +349,13 @@ def main(settings_path: str, subcommand: str, *arguments: str) -> None:
     elif subcommand == "restart":
         commands.systemctl("restart", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
         wait_until_listening(settings)
+    elif subcommand == "open":
+        settings.openings[Opening.ALL].open_for(int(arguments[0]))
+    elif subcommand == "shut":
+        for opening in settings.openings.values():
+            opening.shut()
+    elif subcommand == "update":
+        sys.exit(update(settings, arguments))
     elif subcommand == "note":
         merged_digests = baseline | json.load(sys.stdin)
         new_baseline = {name: digest for name, digest in merged_digests.items() if digest}
