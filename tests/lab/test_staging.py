@@ -1,10 +1,15 @@
 """A plugin is updated on a staging copy, in a browser, and is then live on all servers."""
 
+import json
+import re
 import shutil
 import zipfile
-from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
+from typing import Any
 
 import pytest
 from selenium import webdriver
@@ -12,7 +17,7 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.support.expected_conditions import presence_of_element_located, text_to_be_present_in_element
 from selenium.webdriver.support.ui import WebDriverWait
 
-from tests.support.lab.agency import PASSWORD, VIP, Agency
+from tests.support.lab.agency import HOSTS, NETWORK, PASSWORD, VIP, Agency
 from tests.support.lab.measurements import Measured
 from tests.support.lab.staging import password, remove, visit
 from tests.support.project import ROOT
@@ -26,6 +31,17 @@ TRY = """
 for port; do timeout 3 bash -c ": < /dev/tcp/127.0.0.1/$port" 2> /dev/null && echo "$port"; done
 find /srv/files/*/* /etc/holdfast/app.env /opt/holdfast/app/releases -type f -readable 2> /dev/null
 exit 0
+"""
+# Arguments: addresses. Prints for each 0 if its edge lets the caller in, 1 if it is refused, and 124 if it hangs.
+TRY_EDGES = 'for address; do timeout 5 bash -c ": < /dev/tcp/$address/443" 2> /dev/null; echo $?; done'
+OUTSIDE = f"{NETWORK}.1"
+THROUGH_DATABASE = f"""
+cd /var/lib/holdfast-staging/app/database
+mariadb --no-defaults --socket=socket --user="$(id -un)" app 2>&1 << END || true
+INSTALL SONAME 'ha_federatedx';
+CREATE TABLE charges (n INT PRIMARY KEY) ENGINE=FEDERATED CONNECTION='mysql://shop@{OUTSIDE}:80/bank/charges';
+SELECT * FROM charges;
+END
 """
 
 
@@ -80,16 +96,28 @@ def try_the_copy(agency: Agency, secret: str) -> None:
     assert agency.holdfast("staging", "run", "--", "bash", "-c", TRY, "try", "5000", "5001", "5002").stdout == ""
 
 
-def update_by_command(agency: Agency, plugin: Path) -> None:
-    """A lab does not reach WordPress's directory of plugins, so a plugin of the copy answers in its place."""
-    run = ("staging", "run", "--", "sh", "-ec")
-    directory = (ROOT / "tests/data/agency/directory.php").read_text()
-    put = (
-        'mkdir wp-content/mu-plugins; cd wp-content/mu-plugins; printf %s "$0" > a.php; echo $1 | base64 -d > new.zip'
-    )
-    assert "cannot check for updates" in agency.holdfast("staging", "update", expect=1).stdout
-    agency.holdfast(*run, put, directory, b64encode(plugin.read_bytes()).decode())
-    assert "2 -> 3" in agency.holdfast("staging", "update").stdout
+@contextmanager
+def directory_of_plugins(plugin: Path, on_check: Callable[[], None]) -> Iterator[list[str]]:
+    """Imitate WordPress's directory on the lab's bridge, with version 3 of the greeter; yield the paths asked for."""
+    paths: list[str] = []
+    greeter = {"slug": "greeter", "new_version": "3", "package": f"http://{OUTSIDE}/greeter.zip"}
+    news = {"plugins": {"greeter/greeter.php": greeter}, "themes": [], "translations": [], "no_update": []}
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            paths.append(self.path)
+            if len(paths) == 1:
+                on_check()
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(plugin.read_bytes() if self.path.endswith(".zip") else json.dumps(news).encode())
+
+    with ThreadingHTTPServer((OUTSIDE, 80), Handler) as server:
+        Thread(target=server.serve_forever).start()
+        try:
+            yield paths
+        finally:
+            server.shutdown()
 
 
 def packed(folder: Path, text: str) -> Path:
@@ -128,11 +156,41 @@ def test_a_plugin_is_updated_on_staging_and_goes_live_with_one_command(
         assert agency.sql("SELECT option_value = 'A copy' FROM bk7_options WHERE option_name = 'blogname'") == "0"
         assert agency.ask("/wp-content/uploads/logo.txt").status == 200
         agency.healthy()
-
-        third = second.replace("ersion 2", "ersion 3").replace("Version: 2", "Version: 3")
-        update_by_command(agency, packed(tmp_path, third))
-        assert "version 3" in visit(agency, NAME, "/", password(agency))[1]
     finally:
         source.write_text(first)
     remove(agency)
     assert "staging" not in agency.holdfast("mail", "list").stdout
+
+
+def test_only_the_updater_gets_out_and_only_for_its_downloads(agency: Agency, tmp_path: Path) -> None:
+    third = re.sub(r"(ersion:? )\d", r"\g<1>3", (agency.folder / "site" / GREETER).read_text())
+    directory = (ROOT / "tests/data/agency/directory.php").read_text().replace("SERVER", OUTSIDE)
+    run = ("staging", "run", "--", "sh", "-ec")
+    agency.holdfast("backup", "run", "-y", timeout_s=600)
+    agency.holdfast("staging", "create", "--name", NAME, "-y", timeout_s=900)
+    agency.holdfast(*run, 'mkdir wp-content/mu-plugins; printf %s "$0" > wp-content/mu-plugins/a.php', directory)
+    assert "cannot check for updates" in agency.holdfast("staging", "update", expect=1).stdout
+    seen: dict[str, Any] = {}
+
+    def try_meanwhile() -> None:
+        seen["page"] = visit(agency, NAME, "/", password(agency))[0]
+        seen["cron"] = agency.holdfast(*run, "php wp-cron.php").returncode
+        seen["database"] = agency.holdfast(*run, THROUGH_DATABASE).stdout
+        seen["status"] = agency.data("staging", "status")
+
+    with directory_of_plugins(packed(tmp_path, third), try_meanwhile) as paths:
+        assert "-> 3" in agency.holdfast("staging", "update", timeout_s=600).stdout
+        assert "version 3" in visit(agency, NAME, "/", password(agency))[1]
+        assert set(paths) == {"/update-check/", "/greeter.zip"}
+        assert (seen["page"], seen["cron"], seen["status"]["open"]) == (200, 0, False)
+        # A server that got through would wait for a greeting, and there would be no answer.
+        assert "foreign data s" in seen["database"].lower()
+        assert seen["status"]["update_open_until"]
+        assert not agency.data("staging", "status")["update_open_until"]
+        edges = agency.holdfast("staging", "run", "--", "bash", "-c", TRY_EDGES, "try", VIP, *HOSTS.values())
+        assert edges.stdout.split() == ["1"] * 4
+
+        agency.holdfast("staging", "open", "--for", "10min")
+        visit(agency, NAME, "/", password(agency))
+        assert "/charge/init" in paths
+    remove(agency)

@@ -1,7 +1,10 @@
 <?php
-// Imitates WordPress's directory of plugins: it has version 3 of the greeter, in the archive beside this file.
+// Sends all questions for WordPress's directory of plugins to the test's web server, whose address replaces SERVER.
 add_filter('pre_http_request', function ($answer, $_, $url) {
-    $greeter = ['slug' => 'greeter', 'new_version' => '3', 'package' => __DIR__ . '/new.zip'];
-    $news = ['plugins' => ['greeter/greeter.php' => $greeter], 'themes' => [], 'translations' => [], 'no_update' => []];
-    return str_contains($url, '/update-check/') ? ['response' => ['code' => 200], 'body' => json_encode($news)] : $answer;
+    return str_starts_with($url, 'http://SERVER/') ? $answer : wp_remote_get('http://SERVER/update-check/', ['timeout' => 120]);
 }, 10, 3);
+add_filter('http_request_host_is_external', '__return_true');
+// As a shop's plugin might, on any request.
+foreach (['init', 'shutdown'] as $hook) {
+    add_action($hook, fn () => @file_get_contents("http://SERVER/charge/$hook"));
+}
