@@ -77,6 +77,9 @@ def test_what_offers_no_installer_needs_no_line(desk, app, files):
         (f"{IMAGE}, domains: [a.example.org, www.a.example.org]", "passwords: {a.example.org: team}", False),
         (f"{IMAGE}, domains: ['*.example.org']", "passwords: {a.example.org: team}", True),
         (f"{SITE}, path: /wiki", "passwords: {/wiki: team}", False),
+        (f"{SITE}, path: /wiki", "passwords: {/: team, /wiki: false}", True),
+        (f"{SITE}, path: /wiki", "allow: {/: [203.0.113.7], /wiki: anybody}", True),
+        (SITE, "passwords: {/: team, /hook: false}", False),
         (f"{SITE}, path: /wikis", "passwords: {/wiki: team}", True),
     ],
 )

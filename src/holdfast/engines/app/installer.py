@@ -75,15 +75,12 @@ def check_installer(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
 def _is_closed(spec: Spec, domain: str, path: str) -> bool:
     """Return whether the edge keeps strangers from a path and what lies below it. ``domain`` is "" for any name."""
     rules = spec.edge.model_dump(include={"passwords", "allow", "redirects"}, warnings=False)
-    passwords = _list_covering(rules.get("passwords", {}), domain, path)
-    # The password with the longest path decides, and a visitor must be on every list.
-    has_password = bool(passwords and passwords[-1])
-    has_list = any(_list_covering(rules.get("allow", {}), domain, path))
-    return has_password or has_list or domain in rules.get("redirects", ())
+    password, networks = (_find_rule(rules.get(option, {}), domain, path) for option in ("passwords", "allow"))
+    return bool(password) or networks not in (None, "anybody") or domain in rules.get("redirects", ())
 
 
-def _list_covering(rules: Mapping[str, object], domain: str, path: str) -> list[object]:
-    """Return the values of the rules that apply to a path and all below it, the most specific one last."""
+def _find_rule(rules: Mapping[str, object], domain: str, path: str) -> object:
+    """Return the value of the most specific rule that applies to a path and all below it; None if there is none."""
     covering = []
     for place, value in rules.items():
         rule_domain, _, rest = place.lower().partition("/")
@@ -93,4 +90,4 @@ def _list_covering(rules: Mapping[str, object], domain: str, path: str) -> list[
         has_domain = not rule_domain or not domain or covers((bare_domain, f"www.{bare_domain}"), domain)
         if has_domain and f"{path.lower()}/".startswith(f"{rule_path}/"):
             covering.append(((len(rule_path), bool(rule_domain)), value))
-    return [value for _, value in sorted(covering, key=lambda rule: rule[0])]
+    return max(covering, key=lambda rule: rule[0])[1] if covering else None
