@@ -44,7 +44,8 @@ EXPRESS = """
 const fs = require("fs"), app = require("express")();
 app.get("/assets/:name", (request, response) => {
     const status = Number(fs.readFileSync("/web/status", "utf8"));
-    response.status(status).set("WWW-Authenticate", "Basic").set("Cache-Control", "public, max-age=1");
+    response.status(status).set({"WWW-Authenticate": "Basic", "Location": "/login"});
+    response.set("Cache-Control", "public, max-age=" + (request.query.age || 1));
     response.type("js").send(status == 200 ? "script" : "for one visitor");
 });
 const router = (page, depth) => {

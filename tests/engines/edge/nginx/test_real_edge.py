@@ -189,12 +189,15 @@ def test_a_password_opens_no_script_and_no_name_that_has_another(edge):
     assert [edge.ask("php.test/app.php/shop", login(name)).status for name in PASSWORD_FILES] == [400, 400]
     assert [edge.ask("php.test/index.php/shop", login(name)).status for name in PASSWORD_FILES] == [200, 401]
     assert [edge.ask(f"{name}.test/admin", login("team")).status for name in ("express", "alias")] == [401, 200]
+    edge.use_rules("passwords: {/shop: team, /shop/index.php: boss}")
+    assert [edge.ask("php.test/shop/index.php", login(name)).status for name in PASSWORD_FILES] == [401, 200]
 
 
 def test_guessing_is_limited_for_every_spelling_and_right_passwords_are_not(edge):
     edge.use_rules("passwords: {/admin: team}")
     for _ in range(3 * GUESSES_AT_ONCE):
         assert edge.ask("express.test/admin").status == 401
+        assert edge.ask("express.test/admin", {"Authorization": "Bearer own"}).status == 401
         assert edge.ask("express.test/admin", login("team")).status == 200
         assert edge.ask("express.test/admin?status=401", login("team")).status == 401
     paths = ("/admin", "/admin.json", "/ADMIN", "/index.php/admin", "/app.php/admin", "/admin/a.js") * 4
@@ -265,6 +268,8 @@ def test_header_rules(edge):
     assert [header(f"{name}.test/shops") for name in ("express", "alias")] == [["this site"], ["any site"]]
     for path in ("/shop", "/shop/a?b", "/SHOP", "/%73hop", "/shop;a", "/index.php/shop", "/shop?status=500"):
         assert (path, header(f"express.test{path}")) == (path, ["shop"])
+    assert header("django.test/shop%2fadmin") == ["shop"]
+    assert header("php.test/shop/index.php/hook") is None
     assert header("django.test/a/..%2fshop") == ["any site"]
     assert header("express.test/shop/hook") is header("express.test/shop/hook", "Expires") is None
     assert [header(f"express.test/?status={status}", "Expires") for status in (200, 404)] == [["never"], ["own"]]
@@ -281,6 +286,7 @@ def ask_for_assets(edge, names, status):
 
 HASHED = (
     "app.4f2a.js",
+    "main.40291873.js",
     "app.55e7cbb9ba48.js",
     "index-DiwrgTda.js",
     "BxK3_a9Z.js",
@@ -289,6 +295,7 @@ HASHED = (
 )
 PLAIN = (
     "debug.js",
+    "SETTINGS.js",
     "jquery-3.6.0.js",
     "keys-20240101.js",
     "admin-settings.js",
@@ -309,7 +316,7 @@ def test_a_deleted_file_is_kept_only_if_its_name_has_a_hash(edge):
     assert ask_for_assets(edge, names, 500) == only_hashed, "after a release"
 
 
-@pytest.mark.parametrize("refusal", [401, 403, 410])
+@pytest.mark.parametrize("refusal", [302, 401, 403, 410])
 def test_a_file_that_was_refused_does_not_return_when_the_application_fails(edge, refusal):
     edge.use_rules("")
     names = (f"closed{refusal}.js", f"closed{refusal}.4f2a.js")
@@ -319,6 +326,17 @@ def test_a_file_that_was_refused_does_not_return_when_the_application_fails(edge
         edge.rig.write("/web/status", str(status))
         answers = [edge.ask(f"express.test/assets/{name}", SCRIPT) for name in names]
         assert [(answer.status, answer.text) for answer in answers] == [(refusal, "")] * 2
+    assert refusal != 302 or answers[0].headers["Location"] == "/login"
     assert refusal != 401 or answers[0].headers["WWW-Authenticate"] == "Basic"
     edge.rig.write("/web/status", "200")
     assert edge.ask(f"express.test/assets/{names[0]}", SCRIPT).text == "script"
+
+
+@pytest.mark.parametrize(("cookie", "is_shared"), [("session=1", False), ("_ga=1", True)])
+def test_a_script_that_a_session_may_have_opened_is_not_shared(edge, cookie, is_shared):
+    edge.use_rules("")
+    url = f"express.test/assets/internal{len(cookie)}.js?age=60"
+    edge.rig.write("/web/status", "200")
+    assert edge.ask(url, SCRIPT | {"Cookie": cookie}).text == "script"
+    edge.rig.write("/web/status", "403")
+    assert (edge.ask(url, SCRIPT).text == "script") == is_shared

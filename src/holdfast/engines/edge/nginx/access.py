@@ -139,7 +139,8 @@ def _password_patterns(guards: list[Guard]) -> list[tuple[int, str, str]]:
         _, guard, domain = entry
         length, *specificity = guard.place.rank
         # Two names of one application may each have a password of their own.
-        return length, not domain or domain != guard.place.domain, *specificity
+        is_other_name = not domain or domain != guard.place.domain
+        return length, Place.parse(guard.text).rank[0], is_other_name, *specificity
 
     entries = ((number, guard, domain) for number, guard in enumerate(guards, 1) for domain in guard.domains)
     return [

@@ -47,13 +47,15 @@ def _spellings(text: str) -> str:
     return "".join(f"(?:\\x{byte:02x}|%(?i:{byte:02x}))" for byte in unquote_to_bytes(text))
 
 
-def _path_pattern(path: str) -> str:
-    return "".join(f"/++{_spellings(segment)}" for segment in path.split("/")[1:])
+def _path_pattern(path: str, separator: str = "/++") -> str:
+    return "".join(f"{separator}{_spellings(segment)}" for segment in path.split("/")[1:])
 
 
 def _header_pattern(place: Place) -> str:
     """Return a pattern, for use without regard to case, of the URLs that get a place's headers."""
-    return rf"{host_pattern(place.domain)}(?:/++index\.php)?{_path_pattern(place.path)}(?:[/;#]|$)"
+    # Of PHP's scripts only index.php is skipped: /account.php/static is the account's page.
+    path = _path_pattern(place.path, r"(?:/++|%2f)(?:index\.php/?)?")
+    return f"{host_pattern(place.domain)}{path}(?:[/;#]|%2f|$)"
 
 
 def _make_redirect(place: Place, target: str) -> Redirect:
@@ -95,6 +97,8 @@ def check_rules(spec: Spec, layer: Layer, options: RuleOptions) -> Iterator[Prob
             if domain and ("",) not in sites(spec) and not covers(spec.domains, domain):
                 hint = f"write one of {', '.join(spec.domains)}; or only a path, which begins with /"
                 yield Problem(path, f"no application has the domain {domain}", hint, on_key=True)
+            if option == "headers" and len(_header_pattern(Place.parse(text))) > WORD_MAX:
+                yield Problem(path, "this path is too long for a rule", "name a folder above it", on_key=True)
     texts: dict[tuple[str, ...], str] = {("redirects", text): target for text, target in options.redirects.items()}
     texts |= {("headers", text, name): each[name] for text, each in options.headers.items() for name in each}
     for keys, text in texts.items():

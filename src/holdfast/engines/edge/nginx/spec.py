@@ -219,13 +219,15 @@ def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
     options = NginxOptions.of(layer)
     effect = "after a release, a tab that is still open gets a 404 for a deleted app.js, but still gets app.4f2a.js"
     yield NewDefault("the edge keeps a deleted file only if its name has a hash", effect, "", since=(2, 1))
+    effect = "the application gets more requests for them, unless their names have a hash"
+    yield NewDefault("scripts and styles that were loaded with a session are not cached", effect, "", since=(2, 1))
     has_metrics = any(getattr(application.options, "metrics", "") for application in spec.of_kind("app"))
     if has_metrics or any(Place.parse(text).path for text in (*options.passwords, *options.allow)):
         effect = (
             f"a path of over {access.PATH_MAX_BYTES} bytes gets a 414; one that begins with //, or has a backslash, "
             "a ; before a slash, or a character that is encoded twice, gets a 400"
         )
-        yield NewDefault("a site with closed paths refuses odd paths", effect, "", since=(2, 1))
+        yield NewDefault("a site with closed paths or `metrics` refuses odd paths", effect, "", since=(2, 1))
     if options.passwords:
         effect = f"after {access.GUESSES_AT_ONCE} wrong ones, an address may try once in {access.GUESS_INTERVAL_S} s"
         yield NewDefault("the edge limits the guessing of passwords", effect, "", since=(2, 1))
