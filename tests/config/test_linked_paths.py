@@ -284,6 +284,14 @@ def test_an_ignored_link_is_the_operators_unless_git_tracks_it(desk):
     assert load(FILE).layers["app"]
 
 
+def test_a_committed_link_leads_only_to_what_is_committed(desk):
+    write_tree(desk.folder, {"cluster.yaml": SETTINGS % "app.conf", "app.conf": Path(".env")})
+    commit_all(desk.folder)
+    (desk.folder / ".env").write_text("KEY=marker")
+    with pytest.raises(KnownError, match="git does not track"):
+        load(FILE)
+
+
 def test_a_link_in_the_repository_around_the_folder_stays_in_that(desk):
     entries = {"deploy/cluster.yaml": SMALL % "../site", "site": Path("web"), "web/a": "", "../home/key": ""}
     write_tree(desk.folder, entries)

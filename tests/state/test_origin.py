@@ -9,6 +9,7 @@ import pytest
 from holdfast.cli.dispatch import load_command
 from holdfast.cli.verbs import all_verbs
 from holdfast.common.errors import Exit, KnownError
+from holdfast.state.origin import refuse_planted_state
 from holdfast.state.vault import Vault
 from tests.support.cli import Desk
 from tests.support.git import commit_all, git
@@ -104,3 +105,9 @@ def test_the_folders_own_ignore_file_may_be_tracked(desk):
     write_tree(desk.folder, {".holdfast/.gitignore": "*", ".holdfast/vault.json": "{}", ".holdfast-notes/a": ""})
     git(desk.folder, "add", "--force", ".holdfast/.gitignore", ".holdfast-notes")
     assert desk.holdfast("check")[0] == Exit.OK
+
+
+def test_a_git_file_that_leads_nowhere_tracks_no_state(tmp_path):
+    (tmp_path / ".holdfast").mkdir()
+    (tmp_path / ".git").write_text("gitdir: /nowhere\n")
+    assert refuse_planted_state(tmp_path / ".holdfast") is None

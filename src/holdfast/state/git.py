@@ -58,7 +58,11 @@ class WorkTree:
         Every spelling counts that some file system takes for ``path``.
         """
         prefix = "".join(f"{fold_name(part)}/" for part in path.relative_to(self.top).parts)
-        entries = (line.partition("\t") for line in self._fields("ls-files", "--stage", "-z"))
+        try:
+            entries = [line.partition("\t") for line in self._fields("ls-files", "--stage", "-z")]
+        except NoRepositoryError:
+            # A copy of a submodule or of a further work tree has a .git file that leads nowhere.
+            return {}
         names = ((f"{fold_name(name)}/", details.split()[0]) for details, _, name in entries)
         return {name.removeprefix(prefix).rstrip("/"): mode for name, mode in names if name.startswith(prefix)}
 

@@ -161,12 +161,17 @@ def _describe_escape(project: Path, target: Path) -> str:
 
 def _describe_ignored(project: Path, link: Path, target: Path) -> str:
     """Describe a link of the project to what git ignores: those files are the operator's, such as keys."""
-    rules = IgnoreRules.above(project)
-    if target == project or not rules.ignores_file(project, target.relative_to(project).as_posix()):
+    if target == project:
         return ""
-    is_ignored = rules.ignores_file(project, link.relative_to(project).as_posix())
-    is_operators = is_ignored and not any(tree.list_tracked(link) for tree in find_work_trees(link.parent))
-    return "" if is_operators else "to something that git ignores"
+    rules = IgnoreRules.above(project)
+    is_committed = any(tree.list_tracked(link) for tree in find_work_trees(link.parent))
+    if rules.ignores_file(project, target.relative_to(project).as_posix()):
+        is_operators = not is_committed and rules.ignores_file(project, link.relative_to(project).as_posix())
+        return "" if is_operators else "to something that git ignores"
+    # The commit that brings a link can also take its target out of .gitignore.
+    if is_committed and target.exists() and not any(tree.list_tracked(target) for tree in find_work_trees(target)):
+        return "to something that git does not track"
+    return ""
 
 
 def _find_names(folder: Path, wanted_id: tuple[int, int]) -> Iterator[Path]:
