@@ -42,7 +42,7 @@ def check(desk, app, edge="", files=None, command="check"):
         ("source: site, image: wiki.tar", {"site/wiki.tar": "tar"}),
         (BUILT, {"site/Dockerfile": "FROM node AS a\nCMD a\nFROM wordpress:6 AS b\nFROM b\nCOPY theme /theme"}),
         (PHP, {"site/index.php": "", "site/wp-admin/install.php": ""}),
-        (f"{PHP}, before_release: composer install", {"site/index.php": "", "site/wp-config.php": ""}),
+        (f"{PHP}, before_release: composer.phar install", {"site/index.php": "", "site/wp-config.php": ""}),
         (PHP, {"site/index.php": "", "site/installation/index.php": ""}),
         ("package: matomo, php: /usr/share/matomo, local_sessions: true", {}),
     ],
@@ -79,7 +79,8 @@ def test_what_offers_no_installer_needs_no_line(desk, app, files):
         (f"{SITE}, path: /wiki", "passwords: {/wiki: team}", False),
         (f"{SITE}, path: /wiki", "passwords: {/: team, /wiki: false}", True),
         (f"{SITE}, path: /wiki", "allow: {/: [203.0.113.7], /wiki: anybody}", True),
-        (SITE, "passwords: {/: team, /hook: false}", False),
+        (SITE, "passwords: {/: team, /wp-admin: false}", True),
+        (f"{SITE}, path: /wiki", "passwords: {/: team, /hook: false}", False),
         (f"{SITE}, path: /wikis", "passwords: {/wiki: team}", True),
     ],
 )

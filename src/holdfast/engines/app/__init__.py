@@ -1,7 +1,7 @@
 """The user's web application under systemd."""
 
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Releases, Rules
-from holdfast.engines.app import private_files, private_folders
+from holdfast.engines.app import private_files, private_folders, source_check
 from holdfast.engines.app.before_release import prepared_releases_query
 from holdfast.engines.app.build import build, declare, wrap_command, wrap_host_command
 from holdfast.engines.app.check import check
@@ -44,6 +44,7 @@ component = Component(
         new_defaults=lambda spec, layer: (
             *private_folders.new_defaults(spec, layer),
             *private_files.new_defaults(spec, layer),
+            *source_check.new_defaults(spec, layer),
         ),
         files=settings_files,
         outage=outage,

@@ -9,6 +9,7 @@ from e2b_dockerfile_utils import parse_dockerfile_ast
 from holdfast.common.domains import covers
 from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Problem, Spec
+from holdfast.core.contract.guards import OPENING_VALUES, is_opening
 from holdfast.engines.app.spec import AppOptions
 
 # These images start no product, but serve the files that a Dockerfile adds.
@@ -20,7 +21,8 @@ _SERVER_IMAGE = re.compile(
 _PHP_INSTALLER = re.compile(
     r"(?!vendor/)([^/]+/){0,2}(?i:(install(er|ation)?|setup|mw-config)(/[^/]+)?|wp-config|wp-load)\.php"
 )
-_INSTALL_COMMAND = re.compile(r"(?<!composer )(?<!npm )install")
+# The commands that set up WordPress, MediaWiki, Moodle, Drupal and Nextcloud. Others install packages or assets.
+_INSTALL_COMMAND = re.compile(r"\bcore install\b|\binstall(_database)?\.php|\b(site|maintenance)[:-]install\b")
 
 
 def may_offer_installer(options: AppOptions, tree: Tree) -> bool:
@@ -75,19 +77,22 @@ def check_installer(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
 def _is_closed(spec: Spec, domain: str, path: str) -> bool:
     """Return whether the edge keeps strangers from a path and what lies below it. ``domain`` is "" for any name."""
     rules = spec.edge.model_dump(include={"passwords", "allow", "redirects"}, warnings=False)
-    password, networks = (_find_rule(rules.get(option, {}), domain, path) for option in ("passwords", "allow"))
-    return bool(password) or networks not in (None, "anybody") or domain in rules.get("redirects", ())
+    options = (rules.get(option, {}) for option in OPENING_VALUES)
+    return any(_closes(each, domain, path) for each in options) or domain in rules.get("redirects", ())
 
 
-def _find_rule(rules: Mapping[str, object], domain: str, path: str) -> object:
-    """Return the value of the most specific rule that applies to a path and all below it; None if there is none."""
-    covering = []
+def _closes(rules: Mapping[str, object], domain: str, path: str) -> bool:
+    """Return whether the rules of one option close a path, and open nothing below it: the installer may be there."""
+    covering, folder = [], f"{path.lower()}/"
     for place, value in rules.items():
         rule_domain, _, rest = place.lower().partition("/")
-        rule_path = f"/{rest}".removesuffix("*").rstrip("/")
+        rule_folder = f"/{rest}".removesuffix("*").rstrip("/") + "/"
         bare_domain = rule_domain.removeprefix("www.")
         # An application without domains is closed under all names by a rule for any of them.
-        has_domain = not rule_domain or not domain or covers((bare_domain, f"www.{bare_domain}"), domain)
-        if has_domain and f"{path.lower()}/".startswith(f"{rule_path}/"):
-            covering.append(((len(rule_path), bool(rule_domain)), value))
-    return max(covering, key=lambda rule: rule[0])[1] if covering else None
+        if rule_domain and domain and not covers((bare_domain, f"www.{bare_domain}"), domain):
+            continue
+        if folder.startswith(rule_folder):
+            covering.append((len(rule_folder), bool(rule_domain), is_opening(value)))
+        elif rule_folder.startswith(folder) and is_opening(value):
+            return False
+    return bool(covering) and not max(covering)[-1]

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from holdfast.common.finding import Finding
 from holdfast.config.fields import quote_input
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Spec
 from holdfast.engines.app.command_check import commands_by_option
@@ -85,3 +86,10 @@ def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iter
         yield Finding(
             f"the site is in {usual_roots[0]}, but visitors can fetch the files above it, too", location, remedy
         )
+
+
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the files that releases had before version 2.1."""
+    if layer.name in spec.sources:
+        change = "releases leave out what .git/info/exclude or your global git settings ignore"
+        yield NewDefault(change, "if an application needs such a file, name it under `include`", "", since=(2, 1))

@@ -21,8 +21,8 @@ _FORMS_BY_NAME = {
     # In other URLs, such as a webhook's, the host's name may be the secret.
     "(.*_)?(app|base|external|frontend|public|root|server|site)_?url|url": r"https?://[a-z0-9.-]+(:\d{1,5})?/?",
     ".*_(dir|directory|file|folder|location)": r"\.?/[\w./-]*",
-    ".*(port|[gu]id|size|limit|timeout)": r"\d{1,9}",
-    "(.*_)?port_.*": r"\d{1,5}",
+    ".*([gu]id|size|limit|timeout)": r"\d{1,9}",
+    ".*port|(.*_)?port_.*": r"\d{1,5}",
     ".*(tz|zone)": "utc|[a-z]+/[a-z_/]+",
     ".*(version|tag|release)": rf"{_VERSION}|(sha-)?[0-9a-f]{{7,12}}",
 }
