@@ -29,8 +29,9 @@ hosts: {{a: {NETWORK}.11}}
 layers:
   edge: {{trusted_proxies: [{NETWORK}.1]}}
   backup: false
-  app: {{source: php, php: ., domains: [php.test], files: [wp-content/uploads], public: {PUBLIC}, page_cache_s: 600}}
-  docs: {{kind: app, source: static, static: ., domains: [static.test], public: {PUBLIC}}}
+  app: {{source: php, php: ., domains: [php.test], install: false, public: {PUBLIC},
+        files: [wp-content/uploads], page_cache_s: 600}}
+  docs: {{kind: app, source: static, static: ., domains: [static.test], install: false, public: {PUBLIC}}}
 """
 STRANGER = "198.51.100.1"
 GUARD = f"Require ip {OFFICE}\n"
