@@ -16,6 +16,8 @@ from holdfast.core.errors import RunError
 from holdfast.core.host_changes.transition import read_layout
 from holdfast.engines.database.mariadb.dump_loading import DUMPS as GALERA_DUMPS
 from holdfast.engines.database.postgres.dump_loading import DUMPS as POSTGRES_DUMPS
+from holdfast.engines.database.postgres.dump_rules import DumpTranslator
+from holdfast.engines.database.postgres.import_traps import build_row_traps
 from holdfast.features.app_import.source import InputFile
 from holdfast.features.app_import.uploads import assign_to_folders, open_uploads
 from holdfast.features.init.planning.prices import load_prices
@@ -224,6 +226,23 @@ def test_an_export_can_be_imported(old):
         assert sum(rows.values()) > 0
         assert rows == dumps.read(InputFile(ROOT / "tests/data/dumps" / source).pieces()).rows
     with open_uploads(assign_to_folders(old / "export/files.tar.gz", ["uploads", "logs"])["uploads"]) as uploads:
+        assert [Path(upload.name).name for upload in uploads] == ["photo.txt"]
+
+
+@pytest.mark.parametrize("commit", ["a5b5e8b3", "3460f51b"])
+def test_the_export_of_real_databases_can_be_imported(commit, tmp_path):
+    with tarfile.open(SAMPLES / f"exports/{commit}.tar.xz") as tar:
+        tar.extractall(tmp_path, filter="data")
+    for dumps, engine in ((POSTGRES_DUMPS, "postgres"), (GALERA_DUMPS, "galera")):
+        rows = dumps.read(InputFile(tmp_path / f"{engine}.sql.gz").pieces()).rows
+        assert sorted(count for count in rows.values() if count) == [1, 3]
+    translator = DumpTranslator()
+    for statement in translator.translate(InputFile(tmp_path / "postgres.sql.gz").pieces()):
+        list(statement.rows or ())
+    # Before version 2.0 an export had no mark. Its sort order is known all the same.
+    assert translator.origin.is_sole_owner == (commit == "3460f51b")
+    assert build_row_traps(translator.origin, accepts_code_points=False) == {}
+    with open_uploads(assign_to_folders(tmp_path / "files.tar.gz", ["uploads"])["uploads"]) as uploads:
         assert [Path(upload.name).name for upload in uploads] == ["photo.txt"]
 
 
