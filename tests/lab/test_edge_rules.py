@@ -244,12 +244,12 @@ def test_only_nginx_gets_the_assets_that_another_edge_has_cached(site):
     assert ask("app.test/office/a.4f2a.js", SCRIPT | OFFICE).status == 200
     key = "X-Kept-As: hashed |app https://app.test/office/a.4f2a.js"
 
-    def fetch(user, port):
-        curl = ("curl", "-so/dev/null", "-m3", "-w%{http_code}", "-H", key, "-H", f"Host: {LOCAL_NAME}")
-        return site.inside("b", "runuser", "-u", user, "--", *curl, f"http://{EDGES[0]}:{port}/kept", check=False)
+    def fetch(user, port, scheme="https"):
+        curl = ("curl", "-sko/dev/null", "-m3", "-w%{http_code}", "-H", key, "-H", f"Host: {LOCAL_NAME}")
+        return site.inside("b", "runuser", "-u", user, "--", *curl, f"{scheme}://{EDGES[0]}:{port}/kept", check=False)
 
     assert [fetch("www-data", KEPT_PORT), fetch("app-chat", KEPT_PORT)] == ["200", "000"]
-    assert fetch("app-chat", 80) != "200"
+    assert fetch("app-chat", 80, "http") != "200"
 
 
 @pytest.mark.parametrize("headers", [{}, PAGE, SCRIPT])
@@ -273,7 +273,8 @@ def test_a_static_site_is_released_and_rolled_back(site):
     def texts(path, headers):
         return {ask(f"spa.test{path}", headers, way=way).text for way in EDGES * 3}
 
-    assert texts("/assets/one.4f2a.js", SCRIPT) == {"script one"}
+    # The other edge will have to ask this one for its copy.
+    assert ask("spa.test/assets/one.4f2a.js", SCRIPT).text == "script one"
     (site.folder / "spa/dist/index.html").write_text("shell two")
     (site.folder / "spa/dist/assets/one.4f2a.js").unlink()
     site.holdfast("release", "-y", "--app", "spa")

@@ -74,8 +74,8 @@ LOCAL_NAME = "edge.holdfast.internal"
 # The port of a local server that answers every request with 404. It is the upstream for requests in which another
 # edge host asks for a cached asset. On a 404, nginx serves its cached copy, even a stale one.
 NOT_FOUND_PORT = 7903
-# The port at which other edge hosts ask for a cached asset.
-KEPT_PORT = 7911
+# The port at which other edge hosts ask for a cached asset, and its certificate with the key.
+KEPT_PORT, HOST_CERTIFICATE = 7911, "/etc/nginx/tls/host.pem"
 # The port of a local server that encrypts requests for the balancers of other hosts, and the CA that verifies those.
 OTHER_BALANCERS_PORT, CLUSTER_CA = 7910, "/etc/nginx/tls/cluster-ca.crt"
 # The access log has one JSON object per line.
@@ -195,6 +195,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_build_log_rotation(),
         *_build_cache_upkeep(),
         *_build_certificate(context),
+        _build_host_certificate(context.host),
         *_build_relay_identity(context),
         _file_with_reload(CLUSTER_CA, value_mark("pki/ca.crt")),
         Directory(FOLDER),
@@ -304,6 +305,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "htpasswd_prefix": HTPASSWD_PREFIX,
         "not_found_port": NOT_FOUND_PORT,
         "kept_port": KEPT_PORT,
+        "host_certificate": HOST_CERTIFICATE,
         "hosts": sorted({app.host.name for app in applications}),
         "stream_idle_s": STREAM_IDLE_S,
         "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
@@ -411,6 +413,11 @@ def _build_certificate(context: Context) -> Iterator[Part]:
         yield _cluster_signed_certificate(context)
     yield _file_with_reload(CERTIFICATE, value_mark(f"{secret_name}.crt"))
     yield _file_with_reload(KEY, value_mark(f"{secret_name}.key"), mode=0o600)
+
+
+def _build_host_certificate(host: Host) -> File:
+    pem = "".join(f"{value_mark(f'pki/host/{host.name}.{part}')}\n" for part in ("crt", "key"))
+    return _file_with_reload(HOST_CERTIFICATE, pem, mode=0o600)
 
 
 def _build_relay_identity(context: Context) -> Iterator[Part]:
