@@ -62,7 +62,7 @@ def ask(host, path, visitor=STRANGER, kind="script"):
     headers["Accept"] = "text/html" if kind == "document" else "*/*"
     link = http.client.HTTPSConnection(f"{NETWORK}.11", context=ssl._create_unverified_context(), timeout=30)
     with closing(link):
-        link.request("GET", quote(f"/{path}"), headers=headers)
+        link.request("GET", quote(f"/{path}", safe="/?"), headers=headers)
         response = link.getresponse()
         return response.status, response.read().decode()
 
