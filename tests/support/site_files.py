@@ -15,7 +15,10 @@ _PRIVATE = """
     old/shop.zip downloads/backup-2026.zip downloads/shop.sql.zip uploads/site.tar.gz uploads/db.zip
     uploads/shop.sql users-export.csv backups/customers.csv wp-content/uploads/some-plugin/a1b2.zip
     wp-content/uploads/2026/01/dump.sql.gz wp-content/updraft/a-db.gz blog.WordPress.2026-01-09.xml
-    uploads/old-site-2026.zip uploads/error_log uploads/id_rsa
+    uploads/old-site-2026.zip uploads/error_log uploads/id_rsa assets/auth.json assets/composer.json
+    uploads/site.wpress.zip uploads/cert.pfx.zip uploads/site-old.zip files/htdocs_old.zip uploads/sql.zip
+    uploads/all-databases.gz lang/secrets.json backup/lang/users.json gcp-key.json access_token.txt dbconfig.json
+    site.old/run.php wp-config.bak.php
 """
 _SERVED = """
     index.html about.htm docs/backup/index.html secret.html reset-password.html a.css v1.2/app.js app.4f2a.min.js
@@ -28,7 +31,9 @@ _SERVED = """
     song.mp3 event.ics grüße.txt downloads/manual.zip downloads/tool-1.2.tar.gz uploads/photos.zip
     uploads/0123456789abcdef0123 wp-content/uploads/2026/01/press-kit.zip wp-content/uploads/2026/01/list.xlsx
     wp-content/uploads/kit.rar
-    uploads/17 media/logo downloads/wordpress-theme.zip
+    uploads/17 media/logo downloads/wordpress-theme.zip cache/index-https.html_gzip cache/_index.xml_br
+    locales/en/auth.json public-key.txt blog/wp-config-tips.html jquery.phpdate.js _framework/icudt.dat
+    settings/index.txt downloads/site-plan.zip
 """
 PRIVATE, SERVED = _PRIVATE.split(), _SERVED.split()
 # Entries of the option `public`, the files that they publish, and similar files that stay private.

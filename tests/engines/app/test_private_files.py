@@ -58,6 +58,12 @@ def test_check_names_the_types_of_files_that_are_too_many_to_list():
     assert "and 10 more ('.po', '.scss')" in said
 
 
+def test_an_archive_with_the_name_of_the_site_is_private():
+    files = dict.fromkeys(("files/example.org.zip", "files/example.org-2026.tar.gz", "files/example.zip"), "")
+    options = "source: s, static: ., domains: [www.example.org]"
+    assert examine(find_private_files, options, files) == list(files)[:2]
+
+
 def test_only_a_php_site_has_a_use_for_scripts():
     files = {"wp-config.php": ""}
     assert [examine(find_private_files, f"source: s, {kind}: .", files) for kind in KINDS] == [[], ["wp-config.php"]]

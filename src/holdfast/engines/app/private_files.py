@@ -47,42 +47,52 @@ _DOWNLOAD_FOLDER = _any_of(
 )
 
 _HIDDEN = r"(?:.*/)?\.(?!well-known/)"
-_COPY = _any_of(r".*\.(?:bak|backup|old|orig)\d*[./] .*~/ .*\.php[^/]*$ (?:.*/)?wp-config[^/]*$")
+_OLD_VERSION = _any_of(r".*\.(?:bak|backup|old|orig)\d*[./] .*~/")
+_COPY = _any_of(_OLD_VERSION, r".*\.php(?![a-z])[^/]*$ (?:.*/)?wp-config(?!-[a-z-]+\.html$)[^/]*$")
 # A private type in front of a harmless one, as in dump.sql.zip.
-_WRAPPED = r".*\." + _any_of(r"sql sqlite3? db rdb env log key pem ini conf cfg ya?ml toml inc") + r"\.[^/]*$"
+_PRIVATE_TYPE = _any_of("sql sqlite3? db rdb wpress env log key pem pfx p12 jks kdbx ini conf cfg ya?ml toml inc")
+_WRAPPED = rf".*\.{_PRIVATE_TYPE}\.[^/]*$"
 _CREDENTIALS = ".*" + _any_of(
     r"secrets?(?![a-z]) credential (?<!change-)(?<!forgot-)(?<!reset-)passw(?:or)?d service.?account adminsdk",
     r"(?:api|priv|private).?key id_(?:dsa|ecdsa|ed25519|rsa)",
+    r"(?<!public)(?<!design)[-_](?:keys?|tokens?)\.(?:json|txt)$ (?<![^/])(?:auth|composer)\.json$",
 )
 _BACKUP = ".*" + _any_of(
     r"back(?:-|wp)?up dumps?(?![a-z]) errorlog \.wordpress\.\d",
     # These must be whole words: "db" occurs in many hashes.
-    r"(?<![a-z\d])(?:bak|database|db(?!\d)|exports?|logs?|mysql|private|snapshots?)(?![a-z])",
+    r"(?<![a-z\d])(?:bak|databases?|db(?!\d)|exports?|logs?|(?:my)?sql|private|snapshots?)(?![a-z])",
 )
 _SITE_ARCHIVE = (
     r"(?:.*[^a-z\d])?"
     + _any_of("(?:web)?site www htdocs httpdocs html wordpress wp-content uploads")
-    + rf"[\d_-]*(?:\.{_ARCHIVE_TYPE})+$"
+    + rf"(?:[\d_-]|old|new|copy|full|live|prod|final|files)*(?:\.{_ARCHIVE_TYPE})+$"
 )
 _SETTINGS = _any_of(
-    r"(?:.*[^a-z\d])?(?:(?:app|js|ts)?(?:config|settings)|conf|configuration|env|composer|phpunit|phpinfo)(?![a-z])",
+    r"(?:.*[^a-z\d])?(?:(?:app|db|js|ts)?(?:config|settings)|conf|configuration|env|composer|phpunit|phpinfo)(?![a-z])",
     r"(?:.*/)?(?:auth|keys?|local|package|package-lock|parameters|requirements|sftp|tokens?)\.[^/]*$",
 )
 # Generators name these files after a page, which may be about backups or passwords.
 _PAGE_DATA = _any_of(
-    "(?:.*/)?" + _any_of("_next _nuxt _sources page-data i18n lang languages locales? translations") + "/",
-    "(?:.*/)?" + _any_of(r"(?:atom|feed|index|rss|[^/]*sitemap[^/]*)\.xml _payload\.json __data\.json") + "$",
+    r"(?:(?![^/]*(?:back-?up|dump))[^/]*/)*"
+    + _any_of("_next _nuxt _sources page-data i18n lang languages locales? translations")
+    + r"/(?!(?:.*/)?(?:secrets?|credentials)\.[^/]*$)",
+    "(?:.*/)?"
+    + _any_of(r"(?:atom|feed|index|rss|[^/]*sitemap[^/]*)\.xml _payload\.json __data\.json index\.txt")
+    + "$",
 )
 # Settings in these folders are meant for browsers and other clients.
 _CLIENT_FOLDER = r"(?:.*/)?(?:assets|\.well-known)/"
 _NO_SECRET = f"(?!{_WRAPPED}|{_CREDENTIALS}|{_BACKUP})"
-_COMPRESSED = r"(?:\.(?:br|gz|zst))?"
+# WordPress's page caches write index.html_gzip.
+_CACHED = r"(?:_br|_gzip)?"
+_COMPRESSED = rf"(?:\.(?:br|gz|zst))?{_CACHED}"
 
 # The files that are served from any folder, unless they are hidden or a copy.
 _KNOWN_FILES = (
     rf".*\.{_WEB_TYPE}{_COMPRESSED}",
-    rf"{_NO_SECRET}(?:(?={_CLIENT_FOLDER})|(?!{_SETTINGS})).*\.{_DATA_TYPE}",
+    rf"{_NO_SECRET}(?:(?={_CLIENT_FOLDER})|(?!{_SETTINGS})).*\.{_DATA_TYPE}{_CACHED}",
     rf"(?={_PAGE_DATA})(?!{_WRAPPED}).*\.(?:json|txt|xml)",
+    r"(?:.*/)?_framework/[^/]*\.(?:blat|dat|dll)",
     # Other compressed data is most likely a dump.
     rf"{_NO_SECRET}.*(?:sitemap[^/]*\.xml|\.data){_COMPRESSED}",
     # Standards give these no extension.
@@ -92,7 +102,7 @@ _KNOWN_FILES = (
 # A folder for downloads also serves archives, and uploads that are stored under a number or a plain name.
 _DOWNLOAD = rf"{_NO_SECRET}(?!{_SITE_ARCHIVE}|{_SETTINGS}).*(?:\.{_ARCHIVE_TYPE}|/[a-z\d-]+)"
 # The scripts that a PHP site runs.
-_SCRIPT = rf"(?!{_HIDDEN}).*\.php"
+_SCRIPT = rf"(?!{_HIDDEN}|(?i:{_OLD_VERSION})).*\.php"
 # A file without an extension is served if it begins like a page. Keys and programs have no extension either.
 _PAGE = f"(?i:(?!{_HIDDEN}|{_COPY})(?:.*/)?[^./~]+)"
 _PAGE_START = r"(?i)^\s*<(?:!doctype\s+html|html)"
@@ -101,13 +111,19 @@ _MAX_PAGE_BYTES = 2_000_000
 # An entry of the option ``public``. Other characters have a meaning in Apache's configuration.
 _ENTRY = re.compile(r"(?=.{1,200}$)(?:(?!\.\.?(?:/|$))[\w.*+~=,() -]+(?:/(?!$)|$))+")
 _MAX_LISTED_FILES = 12
+# Apache reads no pattern of more than 8 kB.
+_MAX_DOMAINS = 20
 
 
 def _served_patterns(options: AppOptions) -> list[str]:
     """Return patterns for the paths of the files that are served or run, relative to the document root."""
     entries = [_entry_pattern(path) for entry in options.public if (path := _served_path(options, entry))]
     download_folders = (_DOWNLOAD_FOLDER, *(f"{entry}/" for entry in entries))
-    known_files = (*_KNOWN_FILES, *(f"(?={folder}){_DOWNLOAD}" for folder in download_folders))
+    # An archive that is named after the site is a copy of it.
+    bare_domains = (re.sub(r"^(\*|www)\.", "", domain) for domain in options.domains[:_MAX_DOMAINS])
+    names = "|".join(sorted(set(map(re.escape, bare_domains))))
+    download = rf"(?!.*(?:{names})[^/]*$){_DOWNLOAD}" if names else _DOWNLOAD
+    known_files = (*_KNOWN_FILES, *(f"(?={folder}){download}" for folder in download_folders))
     scripts = [_SCRIPT] if options.php else []
     return [*scripts, *(f"(?i:(?!{_HIDDEN}|{_COPY}){pattern})" for pattern in known_files), *entries]
 
@@ -211,7 +227,8 @@ def new_defaults(_spec: Spec, layer: Layer) -> Iterator[NewDefault]:
     if options.php or options.static:
         yield NewDefault(
             f"{layer.name} serves only the known types of web files, and archives only from folders for downloads",
-            f"other files are refused until layers.{layer.name}.public names them; `holdfast check` lists them",
+            f"other files are refused until layers.{layer.name}.public names them; `holdfast check` lists those in "
+            "the source, but sees neither uploads nor what a build writes, such as a config.json",
             "",
             since=(2, 1),
         )
