@@ -105,7 +105,8 @@ def staging_update(
     """
     cluster, layer, _ = open_staging(file, app)
     if not (argv := tasks.update_command(layer, tuple(plugins or ()))):
-        raise UsageError(f"{layer.name} is not a PHP site: run its own updater with holdfast staging run")
+        hint = "run holdfast staging open --for 30min, and then its own updater with holdfast staging run"
+        raise UsageError(f"{layer.name} is not a PHP site: {hint}")
     if exit_code := run_behind_fence(cluster, layer, "update", *argv):
         raise typer.Exit(exit_code)
     say(f"Test the copy. Next: holdfast {format_command(cluster.design.spec, layer, 'promote')}")
