@@ -94,7 +94,7 @@ def test_an_update_closes_no_port_in_use_starts_the_proxies_first_and_is_named()
     assert new.flows == old.flows
     stage_of = {name: number for number, stage in enumerate(new.stages) for name in stage}
     assert stage_of["firewall"] < stage_of["tlsproxy"] < stage_of["haproxy"] <= stage_of["search"]
-    assert [default.old_line for default in named_changes(new)] == ["layers.edge.app_tls: false"]
+    assert [default.old_line for default in named_changes(new)] == [""]
     assert named_changes(old) == []
     assert [default.old_line for default in named_changes(build_design(text_with()))] == [""]
 

@@ -78,7 +78,8 @@ def new_defaults(spec: Spec, _layer: Layer) -> Iterator[NewDefault]:
         ports = ports_by_application(spec)
         port_list = ", ".join(f"{ports[layer.name]} ({layer.name})" for layer in services)
         effect = f"hosts reach them on port {port_list}, and a service sees its own host as the sender"
-        yield NewDefault("traffic to internal services on other hosts is encrypted", effect, old_line, since=(2, 1))
+        # `app_tls: false` would also end the encryption that the edge has had before.
+        yield NewDefault("traffic to internal services on other hosts is encrypted", effect, "", since=(2, 1))
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
