@@ -19,7 +19,7 @@ from holdfast.core.design.design import Design
 
 
 def refuse_unsafe_applications(file: Path, design: Design) -> None:
-    """Raise SpecError with the ``refusals`` of all applications."""
+    """Raise SpecError with the ``refusals`` of all applications, and of the layers that they use."""
     spec = design.spec
     if file.is_file() and cluster_text(file).startswith(LAB_COPY_HEADING):
         # A copy lacks the original's records, and no stranger reaches a lab.
@@ -31,6 +31,11 @@ def refuse_unsafe_applications(file: Path, design: Design) -> None:
             spec, layer, read_source_tree(file, spec, layer.name) or Tree((), lambda _name: "")
         )
     ]
+    problems += dict.fromkeys(
+        problem
+        for member, context in design.contexts.items()
+        for problem in design.components[member.component].rules.refusals(context.spec, context.layer)
+    )
     if problems:
         raise SpecError(locate_problems(cluster_text(file), str(file), problems))
 

@@ -46,6 +46,8 @@ class Rules:
     - ``check``: returns the errors in a layer.
     - ``check_references``: returns the errors in references to secrets. Only `holdfast check` and plans fail
       on them, because `holdfast secret set` and `holdfast join` must work while a secret is missing.
+    - ``refusals``: returns the risks that the file must accept. Only `holdfast check` and plans fail on them, so a
+      running cluster can still be inspected and restored.
     - ``weaknesses``: returns the findings in a layer that has no errors.
     - ``new_defaults``: returns the changed defaults that apply to a layer of a cluster of an earlier version.
     - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
@@ -60,6 +62,7 @@ class Rules:
 
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
     check_references: Callable[[Context], Iterable[Problem]] = lambda _context: ()
+    refusals: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
     weaknesses: Callable[[Spec, Layer], Iterable[Finding]] = lambda _spec, _layer: ()
     new_defaults: Callable[[Spec, Layer], Iterable[NewDefault]] = lambda _spec, _layer: ()
     outage: Callable[[Context, Loss], Outage] = _DEFAULT_OUTAGE_RULE

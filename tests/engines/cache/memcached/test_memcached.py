@@ -6,6 +6,7 @@ from pathlib import PurePath
 import pytest
 
 from holdfast.config.errors import SpecError
+from holdfast.config.validation.refusals import refuse_unsafe_applications
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File
 from holdfast.core.contract.probes import Output, Reading, State
@@ -15,7 +16,6 @@ from holdfast.core.status.status import derive_status
 from holdfast.engines.cache.memcached.faults import read_flush_count
 from holdfast.testing.drills.faults.catalogue import scenarios
 from holdfast.testing.lab.cluster_copy import rewrite_for_lab
-from tests.support.applications import refused
 from tests.support.cluster_files import build_design
 
 TEXT = """\
@@ -46,9 +46,19 @@ def test_memory_is_a_size() -> None:
         build_design(TEXT.replace("2gb", "2tb"))
 
 
+def refusal_of(text, folder):
+    """Return why `check` refuses a file; "" if it does not. Other commands accept it, as a design is made."""
+    (folder / "cluster.yaml").write_text(text)
+    try:
+        refuse_unsafe_applications(folder / "cluster.yaml", build_design(text))
+    except SpecError as error:
+        return str(error)
+    return ""
+
+
 @pytest.mark.parametrize(("app", "cache"), [("a", "b"), ("a", "a, b"), ("a, b", "a"), ("a, b", "a, b")])
-def test_traffic_between_hosts_is_refused_with_the_ways_out(app: str, cache: str) -> None:
-    said = refused(SILENT.replace("[a]", f"[{app}]").replace("[b, c]", f"[{cache}]"))
+def test_traffic_between_hosts_is_refused_with_the_ways_out(app, cache, tmp_path):
+    said = refusal_of(SILENT.replace("[a]", f"[{app}]").replace("[b, c]", f"[{cache}]"), tmp_path)
     assert "app would reach pages on another host without encryption" in said
     for way_out in ("engine: valkey", "`wireguard: true`", "one host", "`unencrypted: true`"):
         assert way_out in said
@@ -57,13 +67,14 @@ def test_traffic_between_hosts_is_refused_with_the_ways_out(app: str, cache: str
 @pytest.mark.parametrize(
     "text", [SILENT.replace("[b, c]", "[a]"), SILENT.replace("[a]", "[a], cache: cache"), TUNNELLED]
 )
-def test_no_line_is_needed_where_nothing_could_be_read(text: str) -> None:
-    assert build_design(text).members_of("pages")
+def test_no_line_is_needed_where_nothing_could_be_read(text, tmp_path):
+    assert refusal_of(text, tmp_path) == ""
 
 
-def test_the_copy_for_a_lab_is_valid_without_the_tunnel() -> None:
+def test_the_copy_for_a_lab_is_valid_without_the_tunnel(tmp_path):
     copy = rewrite_for_lab(TUNNELLED, PurePath("/office/cluster.yaml"), IPv4Network("10.9.0.0/24"))
     assert not build_design(copy.text).spec.wireguard
+    assert refusal_of(copy.text, tmp_path) == ""
 
 
 def test_check_says_what_a_server_takes_with_it() -> None:

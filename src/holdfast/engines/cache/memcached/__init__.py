@@ -5,7 +5,7 @@ from holdfast.core.contract.hooks.caches import restore_defaults
 from holdfast.engines.cache.memcached.build import build, declare, empty_cache
 from holdfast.engines.cache.memcached.faults import faults
 from holdfast.engines.cache.memcached.probes import probes
-from holdfast.engines.cache.memcached.spec import MemcachedOptions, check, weaknesses
+from holdfast.engines.cache.memcached.spec import MemcachedOptions, check, refusals, weaknesses
 
 # Not vital: applications recompute missing entries, so a dead server slows the site down but causes no outage.
 component = Component(
@@ -19,6 +19,6 @@ component = Component(
     build=build,
     probes=probes,
     empty_cache=empty_cache,
-    rules=Rules(check=check, weaknesses=weaknesses, new_defaults=restore_defaults),
+    rules=Rules(check=check, refusals=refusals, weaknesses=weaknesses, new_defaults=restore_defaults),
     drills=Drills(faults=faults),
 )

@@ -65,13 +65,16 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse a cache that applications share, or that they reach in clear, unless the file accepts that."""
-    options = MemcachedOptions.of(layer)
-    if (message := _describe_sharing(spec, layer)) and not options.mutual_trust:
+    """Refuse applications that share the cache, unless the file says that they trust each other."""
+    if (message := _describe_sharing(spec, layer)) and not MemcachedOptions.of(layer).mutual_trust:
         hint = f"{_SEPARATION_ADVICE}; or allow the sharing with `mutual_trust: true`"
         yield Problem(("layers", layer.name), message, hint, on_key=True)
+
+
+def refusals(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse a cache that applications reach in clear, unless the file accepts that."""
     remote_clients = [client.name for client in _clients(spec, layer) if len({*client.hosts, *layer.hosts}) > 1]
-    if remote_clients and not spec.wireguard and not options.unencrypted:
+    if remote_clients and not spec.wireguard and not MemcachedOptions.of(layer).unencrypted:
         message = f"{', '.join(remote_clients)} would reach {layer.name} on another host without encryption"
         hint = (
             "if nobody else can tap this network, write `unencrypted: true` in this layer; or use `engine: valkey`, "
