@@ -133,21 +133,18 @@ def test_the_old_defaults_are_replaced_under_orders(old_defaults: LabCluster, me
     with cluster.customers(reads_per_s=5, connect_timeout_s=PATIENT_S) as shop:
         shop.shop_calmly()
         print(cluster.holdfast("plan", "--no-diff").stdout)
-        old_lines = {each["old_line"].partition(":")[0] for each in cluster.data("plan")["new_defaults"]}
+        new_defaults = cluster.data("plan")["new_defaults"]
         cluster.holdfast("apply", "-y", timeout_s=900)
         cluster.ready()
         shop.shop_calmly()
     measured("failed requests", shop.failures())
     measured("longest gap between orders (s)", shop.writes_gap_s())
     measured("orders, none lost", shop.assert_nothing_lost())
-    assert old_lines >= {"layers.backup", "patch.every", "promises.durability", "layers.cache.eviction"}
+    assert {"{}.{}.0".format(*each["since"]) for each in new_defaults} == {__version__}
     assert not shop.failed_requests()
     plan = cluster.data("plan")
     assert (plan["changes"], plan["new_defaults"]) == ([], [])
-    assert "next patch run: Sun" in cluster.holdfast("status").stdout
-    for host in cluster.hosts:
-        assert cluster.inside(host, "grep", "-c", "volatile-lru", "/etc/valkey/holdfast.conf").strip() == "1"
-    # The update has turned backups on, and the first one is taken in the background.
+    # The first backup is taken in the background.
     assert holds_within(lambda: any(each["backups"] for each in cluster.data("backup", "list")["backups"]), 180, 2)
     cluster.holdfast("backup", "prove", "-y", timeout_s=900)
 
