@@ -299,7 +299,8 @@ def test_a_release_ends_what_is_cached_but_open_tabs_keep_their_scripts(site):
 
 
 def test_a_copy_stands_in_only_if_no_way_leads_to_the_application(site):
-    case = Case(answer={"headers": [TEXT, PUBLIC], "clock": "stand-in"}, destination="image")
+    # Only a copy whose name has a hash outlasts `expire`.
+    case = Case("/logo.4f2a.png", answer={"headers": [TEXT, PUBLIC], "clock": "stand-in"}, destination="image")
     old = one(site, "app", case).content
     site.inside("a", EDGE_CACHE_PROGRAM, "expire", "app")
     try:
