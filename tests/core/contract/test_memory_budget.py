@@ -164,8 +164,8 @@ def test_a_new_cache_server_takes_the_size_of_the_primary_while_one_is_down(monk
 
 
 def test_setting_the_default_cache_size_changes_the_configuration() -> None:
-    assert "\nmaxmemory 256mb\n" in "".join(render_files("a", cache="maxmemory: 256mb").values())
-    assert "\nmaxmemory 256mb\n" not in "".join(render_files("a").values())
+    assert f"\nmaxmemory {288 * MIB}\n" in "".join(render_files("a", cache="maxmemory: 256mb").values())
+    assert f"\nmaxmemory {256 * MIB}\n" in "".join(render_files("a").values())
 
 
 def test_postgres_starts_with_the_facts_of_the_first_version(tmp_path: Path) -> None:

@@ -188,6 +188,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
         host=context.host,
         options=ValkeyOptions.of(context.layer),
         min_replicas=min_replicas(context.layer),
+        has_replicas=len(context.layer.hosts) > 1,
         password={user: value_mark(names.secret(user)) for user in ACL_USERS},
         accepted=accepted_passwords,
         check_keys=(CHECK_KEY, LEAVING_KEY),

@@ -20,6 +20,8 @@ FAILOVER_S = 3.0
 _UNITS = {"kb": 2**10, "mb": 2**20, "gb": 2**30}
 # An empty server uses 1 MB, and the connections of its replicas and sentinels need some more.
 MEMORY_MIN = "4mb"
+# The replication backlog takes this part of a cache's size, within these limits.
+BACKLOG_DIVISOR, BACKLOG_MIN_MB, BACKLOG_MAX_MB = 8, 1, 32
 # The eviction policy under which a full cache may evict any key.
 EVICT_ANY_KEY = "allkeys-lru"
 
@@ -62,9 +64,16 @@ class ValkeyOptions(CacheOptions):
         """Whether a full cache evicts entries."""
         return self.eviction != "noeviction"
 
-    def memory_bytes(self, _host: str) -> int:
-        """Return the size of the cache."""
-        return _parse_bytes(self.maxmemory)
+    @property
+    def backlog_mb(self) -> int:
+        """The size of the replication backlog, which Valkey counts against its memory limit."""
+        share_mb = _parse_bytes(self.maxmemory) // 2**20 // BACKLOG_DIVISOR
+        return max(BACKLOG_MIN_MB, min(share_mb, BACKLOG_MAX_MB))
+
+    def memory_bytes(self, host: str) -> int:
+        """Return the server's memory limit. A size in the cluster file is for data, so the backlog is added to it."""
+        added_mb = 0 if self.memory_percent(host) else self.backlog_mb
+        return _parse_bytes(self.maxmemory) + added_mb * 2**20
 
     def memory_percent(self, _host: str) -> int:
         """Return the cache's share of the host's memory; 0 if the cluster file sets ``maxmemory``.
@@ -93,8 +102,12 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
-    """Name the eviction policy and the effect of a restore, if the file leaves them to the defaults."""
+    """Name the backlog's memory, and the eviction policy and the effect of a restore if the file leaves them open."""
     yield from restore_defaults(spec, layer)
+    if "maxmemory" in layer.options.model_fields_set and len(layer.hosts) > 1:
+        change = f"{layer.name_in_file} has all of `maxmemory` for data"
+        effect = f"each server takes {ValkeyOptions.of(layer).backlog_mb} MB more, for replication"
+        yield NewDefault(change, effect, "", since=(2, 1))
     if "eviction" not in layer.options.model_fields_set:
         name = layer.name_in_file
         effect = "queued jobs are safe, but once keys without an expiry fill it, it refuses new data"
