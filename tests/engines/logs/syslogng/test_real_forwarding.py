@@ -66,6 +66,10 @@ tls.load_cert_chain("/far/host.pem")
 server.socket = tls.wrap_socket(server.socket, server_side=True)
 server.serve_forever()
 """
+TO_JOURNAL = """
+import socket, sys
+socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(sys.stdin.buffer.read(), "/run/systemd/journal/socket")
+"""
 SYSLOG = """@version: 4.8
 options { keep-hostname(yes); };
 log {
@@ -287,3 +291,23 @@ def test_lines_written_at_once_reach_the_log_server_with_times_in_their_order(ri
     of_journal = sorted((line["_time"], line["_msg"]) for line in stored() if not line.get("file"))
     assert [text for _, text in of_journal] == [text for text in messages if not text.startswith("GET")]
     assert len({parse_timestamp(at) for at, _ in of_journal}) < 300, "the journal gave some of them the same time"
+
+
+def test_a_long_line_does_not_cost_a_syslog_server_the_following_ones(rig: Rig) -> None:
+    rig.write("/far/syslog.conf", SYSLOG)
+    rig.start("syslog", "syslog-ng", "--foreground", "--no-caps", "--cfgfile=/far/syslog.conf")
+    rig.run("python3", "-c", TO_JOURNAL, stdin=f"MESSAGE=fits {'x' * 59_000} end\n")
+    rig.run("python3", "-c", TO_JOURNAL, stdin=f"MESSAGE=long {'ü' * 50_000}\n")
+    rig.run("python3", "-c", TO_JOURNAL, stdin=f"MESSAGE=long name\nSYSLOG_IDENTIFIER={'x' * 100_000}\n")
+    rig.write(ACCESS_LOG, json.dumps({"at": f"{time.time():.3f}", "uri": "/" + "x" * 100_000}) + "\n")
+    messages = write_lines(rig, "following", 200)
+    rig.start_unit("syslogng-forward.archive.service")
+
+    def count(pattern: str) -> int:
+        return int(rig.run("grep", "-ac", pattern, "/far/lines", check=False).stdout or 0)
+
+    holds_within(lambda: count("trace") >= len(messages), 30, 1)
+    assert count("trace") == len(messages)
+    assert count(" fits x* end$") == 1
+    assert count("cut here: the line has 100005 bytes") == 1
+    assert holds_within(lambda: read_probe(rig, "archive") == Reading(State.OK), 10, 1)

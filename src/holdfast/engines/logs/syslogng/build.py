@@ -36,6 +36,9 @@ FOLDER = f"/etc/{NAME}"
 LINE_MAX_BYTES = 300_000
 # Loki refuses lines of more than 256 kB.
 FORWARDED_LINE_MAX_BYTES = 250_000
+# A syslog server may answer a longer message than its limit by closing the connection, which loses the lines behind
+# that message too. The usual limit is 64 kB. It applies to the line together with its header.
+SYSLOG_LINE_MAX_BYTES, SYSLOG_MESSAGE_MAX_BYTES = 60_000, 64_000
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -101,7 +104,8 @@ def _forwarder_parts(context: Context, name: str, destination: LogDestination) -
     text = _render_config(
         context,
         "forwarder.conf.j2",
-        line_max_bytes=FORWARDED_LINE_MAX_BYTES,
+        line_max_bytes=SYSLOG_LINE_MAX_BYTES if destination.kind == "syslog" else FORWARDED_LINE_MAX_BYTES,
+        syslog_message_max_bytes=SYSLOG_MESSAGE_MAX_BYTES,
         cluster=context.spec.name,
         destination=destination,
         url=urlsplit(destination.url),
