@@ -13,7 +13,7 @@ import holdfast.cli
 from holdfast.common.errors import Exit
 from holdfast.core import agent, opening
 from holdfast.core.contract.probes import Output
-from holdfast.ssh.connection import Address, Wire, WireError
+from holdfast.ssh.connection import Address, SilenceError, Wire
 from holdfast.state.releases import Releases
 from tests.support.cluster_files import cached_design
 from tests.support.fake_machine import Data, Machine
@@ -98,7 +98,7 @@ class Desk:
 
     async def _connect(self, where: Address) -> Wire:
         if where.host in self.down:
-            raise WireError(f"{where.host} ({where.address}): no answer on port 22")
+            raise SilenceError(f"{where.host} ({where.address}): no answer on port 22")
         return self.machines[where.host].wire()
 
     def holdfast(self, *words: str, answer: str = "") -> tuple[int, str, str]:

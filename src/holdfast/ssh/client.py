@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from holdfast.core.contract.probes import Output
-from holdfast.ssh.connection import Address, LoginError, WireError
+from holdfast.ssh.connection import Address, LoginError, SilenceError, WireError
 from holdfast.ssh.known_keys import KnownKeys
 from holdfast.ssh.library import asyncssh
-from holdfast.ssh.route import ProxyError, Route, dial, find_identity_files, find_route
+from holdfast.ssh.route import DialError, ProxyError, Route, dial, find_identity_files, find_route
 
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
@@ -24,6 +24,10 @@ _EXIT_STATUS_UNKNOWN = 255
 _OPERATOR_KEYS_HINT = (
     "only keys in `ssh.operators` are tried, so that you cannot lock yourself out: add the key that the servers "
     "accept now to that list, or ask a colleague to apply the cluster file with your new key"
+)
+_TURNED_AWAY_HINT = (
+    "sshd turns connections away after refused logins from your address (PerSourcePenalties), and while too many "
+    "logins are under way (MaxStartups): wait a few minutes"
 )
 _KEY_EXCHANGE = ["curve25519-sha256"]
 # A server has several host keys. Operators compare and pin the Ed25519 key, but asyncssh prefers another type.
@@ -331,11 +335,16 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         raise LoginError(f"{address}: ~/.ssh/config cannot be read: {error}") from error
     try:
         yield route
+    except DialError as error:
+        raise (SilenceError if error.is_silent else WireError)(f"{address}: {error}") from error
     except TimeoutError:
-        proxy_note = f" through {shlex.join(route.proxy)}" if route.proxy else ""
-        raise WireError(f"{address}: no answer on port {route.port}{proxy_note}") from None
+        if route.proxy:
+            # The proxy, the machine or only its sshd may be the silent one.
+            raise WireError(f"{address}: no answer on port {route.port} through {shlex.join(route.proxy)}") from None
+        raise LoginError(f"{address}: port {route.port} accepts connections, but the login timed out") from None
     except ProxyError as error:
-        raise WireError(f"{address}: cannot connect through {shlex.join(route.proxy)}: {error}") from error
+        reason = str(error) or f"the proxy exited, perhaps because {_TURNED_AWAY_HINT}"
+        raise WireError(f"{address}: cannot connect through {shlex.join(route.proxy)}: {reason}") from error
     except asyncssh.HostKeyNotVerifiable:
         expected = f"in hosts.{address.host}.host_key" if address.host_key else "seen before"
         pin_hint = "pin its new key, then " if address.host_key else ""
@@ -354,10 +363,14 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         raise LoginError(
             f"{address}: {address.key_file or 'an IdentityFile'} is not a usable private key: {error}"
         ) from error
+    except (asyncssh.ConnectionLost, ConnectionError) as error:
+        raise LoginError(
+            f"{address}: port {route.port} accepted the connection, and then closed it; {_TURNED_AWAY_HINT}"
+        ) from error
     except (asyncssh.Error, OSError) as error:
         if isinstance(error, OSError) and error.filename:
             raise LoginError(f"{address}: {error.filename}: {_describe_error(error)}") from error
-        raise WireError(f"{address}: {_describe_error(error)}") from error
+        raise LoginError(f"{address}: {_describe_error(error)}") from error
 
 
 def _host_key_algorithms(address: Address) -> str | tuple[()]:

@@ -16,7 +16,11 @@ class WireError(KnownError):
 
 
 class LoginError(WireError):
-    """The operator's key or SSH settings prevent a connection, so the machine may well be running."""
+    """The operator's key or SSH settings prevent a login, or sshd turns it away. The machine may well be running."""
+
+
+class SilenceError(WireError):
+    """Nothing at a machine's address answered the TCP connection. No other WireError suggests that it is off."""
 
 
 class NotSentError(Exception):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import errno
 import os
 import signal
 import socket
@@ -34,7 +35,15 @@ class Route:
 
 
 class ProxyError(Exception):
-    """A proxy command exited before the login succeeded. The message is the end of its standard error."""
+    """A proxy command exited before the login succeeded. The message is the end of its standard error, if any."""
+
+
+class DialError(Exception):
+    """No TCP connection was made. ``is_silent`` means that the attempt was sent, and the machine did not answer."""
+
+    def __init__(self, message: str, *, is_silent: bool = False) -> None:
+        super().__init__(message)
+        self.is_silent = is_silent
 
 
 def find_route(address: Address) -> Route:
@@ -90,23 +99,37 @@ def _jump_command(hops: str, hostname: str, port: int) -> tuple[str, ...]:
 
 @contextlib.asynccontextmanager
 async def dial(route: Route) -> AsyncIterator[socket.socket]:
-    """Yield a socket connected to sshd, which the caller must close. Raises OSError or ProxyError."""
+    """Yield a socket connected to sshd, which the caller must close. Raises DialError, ProxyError or OSError."""
     if route.proxy:
         async with _connect_through_proxy(route.proxy) as sock:
             yield sock
     else:
-        yield await asyncio.wait_for(_connect_directly(route), DIAL_TIMEOUT_S)
+        yield await _connect_directly(route)
 
 
 async def _connect_directly(route: Route) -> socket.socket:
-    loop = asyncio.get_running_loop()
-    candidates = await loop.getaddrinfo(route.hostname, route.port, type=socket.SOCK_STREAM)
+    lookup = asyncio.get_running_loop().getaddrinfo(route.hostname, route.port, type=socket.SOCK_STREAM)
+    try:
+        candidates = await asyncio.wait_for(lookup, DIAL_TIMEOUT_S)
+    except OSError as error:
+        raise DialError(error.strerror or f"no answer from DNS for {route.hostname}") from error
     # Prefer IPv4: many networks silently drop IPv6.
     family, socket_type, _, _, socket_address = min(candidates, key=lambda candidate: candidate[0] != socket.AF_INET)
+    try:
+        return await asyncio.wait_for(_connect_socket(family, socket_type, socket_address), DIAL_TIMEOUT_S)
+    except TimeoutError:
+        raise DialError(f"no answer on port {route.port}", is_silent=True) from None
+    except OSError as error:
+        # A refusal is an answer: it comes from a running kernel or a firewall.
+        is_silent = error.errno in (errno.EHOSTUNREACH, errno.EHOSTDOWN)
+        raise DialError(error.strerror or str(error), is_silent=is_silent) from error
+
+
+async def _connect_socket(family: int, socket_type: int, socket_address: tuple[Any, ...]) -> socket.socket:
     sock = socket.socket(family, socket_type)
     try:
         sock.setblocking(False)
-        await loop.sock_connect(sock, socket_address)
+        await asyncio.get_running_loop().sock_connect(sock, socket_address)
     except BaseException:
         sock.close()
         raise
@@ -128,7 +151,7 @@ async def _connect_through_proxy(argv: tuple[str, ...]) -> AsyncIterator[socket.
         except (asyncssh.ConnectionLost, ConnectionError) as error:
             stderr_file.seek(0)
             last_lines = stderr_file.read().strip().splitlines()[-3:]
-            raise ProxyError(" / ".join(last_lines) or "the proxy exited") from error
+            raise ProxyError(" / ".join(last_lines)) from error
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

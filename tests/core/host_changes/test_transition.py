@@ -4,6 +4,7 @@ import asyncio
 import json
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -18,10 +19,12 @@ from holdfast.core.design.layout import layout_of
 from holdfast.core.errors import RunError, UnreachableError
 from holdfast.core.host_changes.membership import list_forget_commands, non_interrupting_parts
 from holdfast.core.host_changes.phases import describe_transition, plan_phases, transition_obstacles
-from holdfast.core.host_changes.transition import read_layout, write_layout
+from holdfast.core.host_changes.transition import Transition, read_layout, write_layout
 from holdfast.core.plan.plan import Change, parse_saved_plan
 from holdfast.engines.database.watcher.service.protocol import decide
 from holdfast.engines.database.watcher.service.values import HostIdentity, Observations, Snapshot, WatcherKey
+from holdfast.ssh.connection import LoginError, SilenceError, WireError
+from tests.support.cluster_files import build_design
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
 from tests.support.toy_engines import STORE, TOYS, WEB, spec
@@ -93,6 +96,21 @@ def test_an_unsafe_edit_is_refused_with_the_safe_way(
 
 
 @pytest.mark.slow
+def test_a_machine_that_turns_us_away_has_not_left_its_old_address(tmp_path: Path) -> None:
+    text = "name: shop\nhosts: {a: 10.0.0.1, b: 10.0.0.2, c: 10.0.0.3}\nlayers: {cache: {}}\n"
+    old, new = build_design(text), build_design(text.replace("10.0.0.3", "10.0.0.4"))
+    phases = plan_phases(layout_of(old), new, frozenset())
+
+    async def find_former_wires(error: WireError) -> list:
+        transition = Transition(tmp_path, phases, frozenset(), AsyncMock(side_effect=error))
+        async with transition._connect_former_hosts(Mock(wires={"c": "the new address"})) as wires:
+            return list(wires.values())
+
+    assert asyncio.run(find_former_wires(SilenceError("no answer"))) == ["the new address"]
+    with pytest.raises(UnreachableError, match=r"c may still be running at 10\.0\.0\.3"):
+        asyncio.run(find_former_wires(LoginError("closed")))
+
+
 def test_a_renamed_host_leaves_before_it_joins() -> None:
     leaves, becomes, joins = describe_transition(way("abc", "Abc"), frozenset())
     assert leaves.endswith("Its data stays in /var/lib/postgresql/17/x")

@@ -36,7 +36,7 @@ from holdfast.features.survivor.recovery import (
     refuse_missing_copies,
 )
 from holdfast.host import peers
-from holdfast.ssh.connection import LoginError, WireError
+from holdfast.ssh.connection import LoginError, SilenceError, WireError
 from holdfast.state.vault import Vault
 from tests.support.cli import Desk
 from tests.support.cluster_files import build_design
@@ -199,15 +199,15 @@ def test_a_port_check_that_could_not_try_fails(error: str, exit_code: int) -> No
     assert (result.returncode, result.stdout.strip()) == (exit_code, "")
 
 
-def look_for_live_hosts(port_check: Output, ssh_error: WireError) -> None:
+def look_for_live_hosts(port_check: Output, ssh_error: WireError, *known_off: str) -> None:
     alone = build_design(PLAIN.replace(", b: 10.0.0.12, c: 10.0.0.13", ""))
     phase = make_departure_phase(layout_of(build_design(PLAIN)), alone)
     ctx = Mock(fleet=Mock(wires={"a": Mock(run=AsyncMock(return_value=port_check))}))
-    asyncio.run(_refuse_live_hosts(Mock(connect_any_host=AsyncMock(side_effect=ssh_error)), ctx, phase))
+    asyncio.run(_refuse_live_hosts(Mock(connect_any_host=AsyncMock(side_effect=ssh_error)), ctx, phase, known_off))
 
 
 def test_only_a_host_that_is_silent_in_both_checks_is_given_up() -> None:
-    no_ports, silence = Output(0, "\n"), WireError("no answer")
+    no_ports, silence = Output(0, "\n"), SilenceError("no answer")
     look_for_live_hosts(no_ports, silence)
     with pytest.raises(RunError, match="still answering: b, c"):
         look_for_live_hosts(Output(0, "2380\n"), silence)
@@ -215,6 +215,15 @@ def test_only_a_host_that_is_silent_in_both_checks_is_given_up() -> None:
         look_for_live_hosts(Output(127, stderr="python3: not found"), silence)
     with pytest.raises(RunError, match="cannot tell whether b is alive: SSH refuses the key"):
         look_for_live_hosts(no_ports, LoginError("SSH refuses the key"))
+
+
+def test_another_failure_of_ssh_needs_the_operators_word_for_each_host() -> None:
+    no_ports, failure = Output(0, "\n"), WireError("cannot connect through the jump host")
+    with pytest.raises(RunError, match=r"cannot tell whether c is alive: .* add --without c"):
+        look_for_live_hosts(no_ports, failure, "b")
+    look_for_live_hosts(no_ports, failure, "b", "c")
+    with pytest.raises(RunError, match="still answering: b, c"):
+        look_for_live_hosts(Output(0, "2380\n"), failure, "b", "c")
 
 
 @pytest.mark.slow

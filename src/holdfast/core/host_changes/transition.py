@@ -37,7 +37,7 @@ from holdfast.core.plan.plan import HostState, Plan, make_plan
 from holdfast.core.remote_tasks import follow
 from holdfast.features.sites.switch import is_standby_site
 from holdfast.host import files, records
-from holdfast.ssh.connection import Wire, WireError
+from holdfast.ssh.connection import LoginError, Wire, WireError
 from holdfast.ssh.known_keys import KnownKeys
 from holdfast.state.copies import FORMER_LAYOUT
 from holdfast.state.folder import claim
@@ -251,6 +251,11 @@ class Transition:
                         raise UnreachableError(
                             f"{error}\n{host.name} is being removed, but does not answer; nothing was changed. If it "
                             f"is permanently lost, make sure that it stays off and add --without {host.name}"
+                        ) from error
+                    if isinstance(error, LoginError) and host.address != displaced[host].address:
+                        raise UnreachableError(
+                            f"{error}\n{host.name} may still be running at {host.address}; nothing was changed. "
+                            "Remove that cause, or switch that machine off"
                         ) from error
                     # The machine already has its new address, or a new machine has replaced it.
                     wires[host] = fleet.wires[displaced[host].name]

@@ -77,7 +77,7 @@ def restore(
     if survivor:
         if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):
             raise UsageError("--survivor keeps all data of that host: do not give a recovery target or a layer")
-        continue_from_survivor(survivor, file, timeout_s, yes)
+        continue_from_survivor(survivor, file, timeout_s, yes, known_off=without or ())
         return
     target = _parse_target(to, before_drop, latest, undo)
     if beside and (table or database):

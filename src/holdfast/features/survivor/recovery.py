@@ -11,6 +11,7 @@ An ordinary apply then starts a cluster of one server. From `give_up_lost_hosts`
 
 import asyncio
 import time
+from collections.abc import Collection
 from dataclasses import replace
 
 from holdfast.config.options.storage import offsite_folder_of
@@ -33,7 +34,7 @@ from holdfast.core.fleet import inspect_hosts
 from holdfast.core.host_changes import membership
 from holdfast.core.host_changes.phases import Phase, plan_phases
 from holdfast.core.host_changes.transition import write_layout
-from holdfast.ssh.connection import LoginError, WireError
+from holdfast.ssh.connection import SilenceError, WireError
 from holdfast.state import copies
 from holdfast.state.formats import needs_pause
 from holdfast.state.history import record_run
@@ -105,8 +106,10 @@ async def has_early_version(cluster: Cluster) -> bool:
     return any(needs_pause(host_state.ledger) for host_state in host_states.values())
 
 
-async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
+async def assess_losses(cluster: Cluster, phase: Phase, known_off: Collection[str] = ()) -> list[str]:
     """Return lines that describe what may be lost. Changes nothing except Holdfast's programs on the survivor.
+
+    ``known_off`` names the hosts that the operator knows to be off, in case SSH cannot tell.
 
     Raises RunError if a lost host answers or the survivor's data is unusable; also LockedError and UnreachableError.
     """
@@ -116,7 +119,7 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
         fleet.require_any()
         await copies.check_up_to_date(fleet, cluster.vault.path.parent)
         ctx = cluster.make_context(fleet)
-        await _refuse_live_hosts(cluster, ctx, phase)
+        await _refuse_live_hosts(cluster, ctx, phase, known_off)
         await _update_programs(ctx, survivor)
 
         async def assess_member(member: Member, argv: tuple[str, ...]) -> list[str]:
@@ -134,8 +137,11 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
     return [line for lines in reports for line in lines]
 
 
-async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
-    results = await asyncio.gather(*(_is_alive(cluster, ctx, phase, host) for host in phase.released))
+async def _refuse_live_hosts(
+    cluster: Cluster, ctx: RunContext, phase: Phase, known_off: Collection[str] = ()
+) -> None:
+    checks = (_is_alive(cluster, ctx, phase, host, host.name in known_off) for host in phase.released)
+    results = await asyncio.gather(*checks)
     if live_hosts := [host.name for host, is_alive in zip(phase.released, results, strict=True) if is_alive]:
         raise RunError(
             f"still answering: {', '.join(live_hosts)}; nothing was changed. These hosts may have newer data: "
@@ -143,10 +149,10 @@ async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) ->
         )
 
 
-async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host) -> bool:
+async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host, is_known_off: bool) -> bool:
     """Return whether a host accepts the operator's connection, or one of its engines answers the survivor.
 
-    Raises RunError if either check cannot be made.
+    Raises RunError if either check cannot decide. With ``is_known_off``, any failure of SSH counts as silence.
     """
     peers = (
         peer for member in phase.before.members_on(host.name) for peer in phase.before.declarations[member].peers
@@ -163,18 +169,19 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
         return True
     try:
         direct_wire = await cluster.connect_any_host(host)
-    except LoginError as error:
-        raise _unknown_state_error(host, str(error)) from error
-    except WireError:
-        return False
+    except WireError as error:
+        if isinstance(error, SilenceError) or is_known_off:
+            return False
+        hint = f". If {host.name} is off and something else answers for it, add --without {host.name}"
+        raise _unknown_state_error(host, str(error), hint) from error
     await direct_wire.close()
     return True
 
 
-def _unknown_state_error(host: Host, reason: str) -> RunError:
+def _unknown_state_error(host: Host, reason: str, hint: str = "") -> RunError:
     return RunError(
         f"cannot tell whether {host.name} is alive: {reason}; nothing was changed. Remove that cause, or switch "
-        f"{host.name} off, and run the command again"
+        f"{host.name} off, and run the command again{hint}"
     )
 
 

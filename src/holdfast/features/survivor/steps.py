@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from difflib import unified_diff
@@ -34,12 +34,17 @@ from holdfast.features.survivor.recovery import (
 from holdfast.host import files
 
 
-def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: bool) -> None:
-    """Give up all other hosts, and make ``survivor`` a cluster of one server. An interrupted run can be repeated."""
+def continue_from_survivor(
+    survivor: str, file: Path, timeout_s: float, yes: bool, known_off: Collection[str] = ()
+) -> None:
+    """Give up all other hosts, and make ``survivor`` a cluster of one server. An interrupted run can be repeated.
+
+    ``known_off`` names the hosts that the operator knows to be off, in case SSH cannot tell.
+    """
     cluster, command = open_cluster(file, timeout_s), format_command(survivor)
     layout = _read_valid_layout(cluster, survivor)
     if len(layout.hosts) > 1:
-        _confirm_and_give_up(cluster, layout, survivor, yes)
+        _confirm_and_give_up(cluster, layout, survivor, yes, known_off)
     with on_interrupt(f"run holdfast {command} again to continue"):
         cluster = open_cluster(file, timeout_s)
         if len(layout.hosts) > 1:
@@ -81,7 +86,9 @@ def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
     return layout
 
 
-def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
+def _confirm_and_give_up(
+    cluster: Cluster, layout: Layout, survivor: str, yes: bool, known_off: Collection[str]
+) -> None:
     """Record that all other hosts are given up, and rewrite the cluster file for the survivor.
 
     The operator must first confirm the possible losses, unless an interrupted run has already recorded the decision.
@@ -104,7 +111,7 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
             say("If you stop after that, its backups of files and its patching fail until the next apply.")
             confirm(f"Replace Holdfast's programs on {survivor}?", yes)
         say(f"checking that {lost_hosts} do not answer, and comparing {survivor} with the backups")
-        losses = asyncio.run(assess_losses(alone, phase))
+        losses = asyncio.run(assess_losses(alone, phase, known_off))
         diff = unified_diff(old_text.splitlines(), new_text.splitlines(), str(file), str(file), n=0, lineterm="")
         for line in (*diff, "", *losses, *_describe_consequences(cluster, phase)):
             say(line)
