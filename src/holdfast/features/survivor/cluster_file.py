@@ -21,8 +21,6 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     survivor, both sides would archive different data under the same names.
     """
     yaml = yaml_editor()
-    # Do not wrap long lines.
-    yaml.width = 4096
     document = yaml.load(text)
     for name in set(document["hosts"]) - {survivor}:
         del document["hosts"][name]

@@ -8,7 +8,6 @@ from functools import partial
 from io import StringIO
 from pathlib import Path
 
-from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedSeq
 
 from holdfast.cli.terminal import say, show, strip_control_chars
@@ -16,6 +15,7 @@ from holdfast.common.errors import UsageError
 from holdfast.common.text import join_names
 from holdfast.config.sources.project_folder import STATE_FOLDER, ProjectFolder, file_id, real_path
 from holdfast.config.sources.tree import is_excluded
+from holdfast.config.yaml_editor import yaml_editor
 from holdfast.core.contract.parts import operator_secret
 from holdfast.engines.app.shared_folders import find_sqlite_variable
 from holdfast.features.init.compose.layer import Options
@@ -217,9 +217,7 @@ def _keep_sqlite_local(name: str, options: Options, host: str) -> Options:
 
 def format_layers(layers: Mapping[str, Options]) -> str:
     """Return the text of the layers, indented for the key ``layers`` of a cluster file."""
-    yaml, stream = YAML(), StringIO()
-    # Prevent long values from being wrapped.
-    yaml.width = 1_000_000
+    yaml, stream = yaml_editor(), StringIO()
     yaml.indent(sequence=4, offset=2)
     for name, options in layers.items():
         stream.write("\n")
