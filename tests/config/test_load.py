@@ -268,7 +268,7 @@ def test_a_host_of_another_network_is_told_which_network_would_do() -> None:
         ("pipe", "pipe", "this is a device or pipe"),
         ("huge.yaml", b"# " + b"x" * 1024 * 1024, "a cluster file has at most 1048576"),
         ("photo.yaml", b"\xff\xd8\xff\x00\x10", "this is a binary file"),
-        ("utf16.yaml", "name: shop".encode("utf-16"), "this is a binary file"),
+        ("utf16.yaml", b"\xff\xfe\x00\xd8n\x00", "save it as UTF-8"),
     ],
 )
 def test_what_is_no_text_file(name: str, content: Any, message: str, tmp_path: Path) -> None:

@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches
-from pathlib import PurePath
 from typing import Any
 
 from holdfast.common.errors import KnownError
@@ -65,17 +64,6 @@ def did_you_mean(word: str, known: Iterable[str]) -> str:
     if match:
         return f"did you mean {match!r}?"
     return f"known: {', '.join(candidates)}" if candidates else ""
-
-
-def decode_text(path: PurePath, content: bytes) -> str:
-    """Return the content of the file ``path`` as text. Raises SpecError if it is not UTF-8."""
-    try:
-        return content.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        before = content[: error.start]
-        line, column = before.count(b"\n") + 1, error.start - before.rfind(b"\n")
-        kind = "a binary file" if b"\0" in content[:1024] else "not UTF-8 text"
-        raise SpecError([LocatedError(str(path), line, column, f"this is {kind}", "save it as UTF-8")]) from None
 
 
 def describe_os_error(error: Exception) -> str:

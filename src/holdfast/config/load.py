@@ -17,17 +17,19 @@ from typing import Any, cast
 from zoneinfo import available_timezones
 
 from holdfast.common.finding import Finding
-from holdfast.config.errors import LocatedError, SourceError, SpecError, closest_match, decode_text, describe_os_error
+from holdfast.config.decoding import decode, decode_text
+from holdfast.config.errors import LocatedError, SourceError, SpecError, closest_match, describe_os_error
 from holdfast.config.explain import Setting, list_settings
 from holdfast.config.fields import quote_input
 from holdfast.config.parse import explicit_key_paths, locate_problems, parse
 from holdfast.config.sources.named_paths import (
     CLUSTER_FILE,
     locate,
+    locate_file,
     locate_folder,
     locate_login_key,
     read_named_file,
-    read_small_text,
+    read_small_file,
 )
 from holdfast.config.sources.project_folder import (
     LINK_MODE,
@@ -93,7 +95,8 @@ def recipe_of(file: Path, spec: Spec, source: Source, components: Components = N
 
     def read(name: str) -> str:
         path = folder.find_file(name)
-        return read_small_text(path) if path else ""
+        # Manifests and Dockerfiles work although a comment in them is in another encoding.
+        return decode(read_small_file(path), errors="replace") if path else ""
 
     try:
         return _engines(components)[layer.engine].releases.recipe(layer, spec.debian, read)
@@ -252,7 +255,9 @@ def _check_login_key(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
         try:
             key = locate_login_key(folder, spec.ssh.key)
             is_missing = not os.path.exists(key)  # noqa: PTH110 (never raises)
-            yield from login_key_findings(spec.ssh.key, read_named_file(folder, key))
+            # SSH reads this file itself, and knows no UTF-16.
+            key_text = read_small_file(locate_file(folder, key)).decode(errors="replace")
+            yield from login_key_findings(spec.ssh.key, key_text)
         except SourceError as error:
             message = f"{quote_input(spec.ssh.key)} {error.message}"
             if is_missing:

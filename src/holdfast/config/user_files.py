@@ -6,6 +6,7 @@ from datetime import datetime
 from pathlib import PurePath
 
 from holdfast.common.finding import Finding
+from holdfast.config.decoding import ENCODING_HINT
 from holdfast.config.errors import SourceError
 from holdfast.config.fields import quote_input
 from holdfast.config.options.folders import is_system_path
@@ -58,6 +59,8 @@ def _unreadable_file_message(option: str, path: str, error: SourceError) -> tupl
     The path is not shown if the user may have written the secret itself in its place.
     """
     hint = "this option takes the name of a file beside the cluster file: put the secret there"
+    if error.hint == ENCODING_HINT:
+        hint = error.hint
     if option.endswith("password"):
         return f"the file with the password {error.message}", hint
     looks_like_url_key_or_token = re.search(r"://|-----BEGIN|^(?=.*\d)[\w+/=-]{20,}$", path)

@@ -1,6 +1,7 @@
 """Parse YAML into nodes that carry their line and column, and report syntax errors in plain language."""
 
 import re
+import unicodedata
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
@@ -41,6 +42,8 @@ _SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 _UNICODE_LINE_BREAK = re.compile("[\x85\u2028\u2029]")
 _CONTENT_LINE = re.compile(" *[^ #]")
 _KEY_WITHOUT_SPACE = re.compile(r" *(- +)?[A-Za-z_][\w-]*:(?=[^\s:/])")
+# A space that YAML takes for a letter, where it expects a real one: in the indentation, or after a key or a dash.
+_ODD_SPACE = re.compile(r" *(- +)?([\w-]+:|-)?(?P<space>[^\S \t\r\n])")
 _STRUCTURED_LINE = re.compile(r":( |$)|^ *(- |[\[\]{}#]|---)|,$")
 _MISSING_SPACE_ERROR = ("a space is missing after ':'", "write 'key: value'")
 # Characters forbidden in values: control characters except tab and line feed, lone surrogates, and Unicode
@@ -233,15 +236,30 @@ def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, st
     YAML reads a line without "key: value" as a string that continues on the next line, where the error then appears.
     """
     at, lines = error.at, text.splitlines()
+    if fence := re.search("(?m)^```", text):
+        hint = "remove the lines with ```, and any text around them"
+        return _mark_at_offset(text, fence.start()), "this is a code fence of Markdown, not YAML", hint
     earlier_numbers = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
     for number in (*earlier_numbers[-1:], at.line):
-        if number <= len(lines) and (match := _KEY_WITHOUT_SPACE.match(lines[number - 1])):
+        line = lines[number - 1] if number <= len(lines) else ""
+        if cause := _find_odd_space(line, Mark(number)):
+            return cause
+        if match := _KEY_WITHOUT_SPACE.match(line):
             return (Mark(number, match.end()), *_MISSING_SPACE_ERROR)
     previous_line = lines[earlier_numbers[-1] - 1] if earlier_numbers else ""
     if error.follows_misread_line and previous_line and not _STRUCTURED_LINE.search(previous_line):
         mark = Mark(earlier_numbers[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
         return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None
+
+
+def _find_odd_space(text: str, at: Mark) -> tuple[Mark, str, str] | None:
+    """Return the error for an `_ODD_SPACE` in a text that begins at ``at``. Web pages and chats bring such spaces."""
+    if not (match := _ODD_SPACE.match(text)):
+        return None
+    character = f"U+{ord(match['space']):04X} ({unicodedata.name(match['space'], 'control').lower()})"
+    mark = Mark(at.line, at.column + match.start("space"))
+    return mark, f"the character {character} is not a space in YAML", "replace each with an ordinary space"
 
 
 def _join_surrogates(text: str) -> str:
@@ -301,6 +319,7 @@ class _Builder:
     def __init__(self, text: str, allows_merge_keys: bool = False) -> None:
         self._allows_merge_keys = allows_merge_keys
         self.errors: list[tuple[Mark, str, str]] = []
+        self._lines = text.splitlines()
         self._events = _parse_events(text)
         self._anchors: dict[str, Node] = {}
         self._node_count = 0
@@ -341,11 +360,17 @@ class _Builder:
 
     def _read_scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _join_surrogates(event.value)
+        # After "key: ", such a space is part of the value.
+        if event.style is None and (cause := _find_odd_space(text, at)) and not self._follows_key(at):
+            raise _FatalSyntaxError(*cause)
         if match := _FORBIDDEN_CHARACTER.search(text):
             self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         # A long text counts as several values, or aliases could repeat it until the memory is full.
         return Node(at, parse_scalar(text) if event.style is None else text, 1 + len(text) // 200, text)
+
+    def _follows_key(self, at: Mark) -> bool:
+        return self._lines[at.line - 1][: at.column - 1].rstrip().endswith(":")
 
     def _read_sequence(self, at: Mark, depth: int) -> Node:
         items = tuple(self._read_node(event, depth + 1) for event in self._events_until(SequenceEndEvent))

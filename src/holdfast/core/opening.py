@@ -10,7 +10,7 @@ from pathlib import Path
 
 from holdfast.cli.terminal import print_event
 from holdfast.common.errors import UsageError
-from holdfast.config.load import load
+from holdfast.config.load import cluster_text, load
 from holdfast.config.sources.named_paths import locate_login_key
 from holdfast.config.spec import LAB_COPY_HEADING, Host, Spec
 from holdfast.core.apply import gate
@@ -272,4 +272,4 @@ def refuse_real_addresses(file: Path, spec: Spec) -> None:
 
 def is_lab_copy(file: Path) -> bool:
     """Return whether ``holdfast lab copy`` wrote the cluster file."""
-    return file.is_file() and file.read_text().startswith(LAB_COPY_HEADING)
+    return file.is_file() and cluster_text(file).startswith(LAB_COPY_HEADING)

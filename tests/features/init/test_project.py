@@ -279,7 +279,7 @@ def test_patterns_of_exclude(name: str, pattern: str, is_match: bool) -> None:
     ("files", "lines"),
     [
         ({"r/live.txt": "-r base.txt\n-e .\nb==2 \\\n --hash=x # why", "r/base.txt": "a"}, ["a", "b==2   --hash=x"]),
-        ({"r.txt": "a==1\r\n".encode("utf-16").decode(errors="replace")}, ["a==1"]),
+        ({"r.txt": "a==1\n" + "b\r\n".encode("utf-16-le").decode()}, ["a==1", "b"]),
         ({"Pipfile": "[packages]\na = '*'", "Pipfile.lock": '{"default": {"a": {"version": "==1"}}}'}, ["a==1"]),
         (
             {

@@ -92,6 +92,17 @@ def import_secrets(desk, text, *words):
     return desk.holdfast("secret", "import", *words)
 
 
+def test_values_from_heroku_and_from_windows_are_stored_as_written(desk):
+    assert import_secrets(desk, '{"PEPPER": "a\\\\b it\'s!", "DATABASE_URL": "postgres://old/db"}')[0] == Exit.OK
+    assert give(desk, "\ufeffhunter2\r\n", "KEY")[0] == Exit.OK
+    file = desk.folder / "cluster.yaml"
+    assert load(file).secret_variables == {"app": ("KEY", "PEPPER")}
+    assert Vault.beside(file).operator_secrets_of("app", ("KEY", "PEPPER")) == {
+        "KEY": "hunter2",
+        "PEPPER": "a\\b it's!",
+    }
+
+
 def test_imported_variables_reach_the_process_natively_and_in_a_container(desk):
     file = desk.folder / "cluster.yaml"
     file.write_text(file.read_text().replace("  app: {", "  app: {environment: {DEBUG: false}, "))

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from pathspec import GitIgnoreSpec
 
+from holdfast.config.decoding import ENCODING_HINT, decode
 from holdfast.config.errors import SourceError
 from holdfast.state.git import GitError, NoRepositoryError, find_work_trees, is_work_tree
 
@@ -70,7 +71,10 @@ class IgnoreRules:
             return self
         if file.stat().st_size > _MAX_FILE_BYTES:
             raise SourceError(f"has a {FILE_NAME} of more than {_MAX_FILE_BYTES} bytes: {file}")
-        patterns = _compile(file.read_text(encoding="utf-8-sig", errors="surrogateescape"), file)
+        try:
+            patterns = _compile(decode(file.read_bytes(), errors="surrogateescape"), file)
+        except UnicodeDecodeError:
+            raise SourceError(f"has a {FILE_NAME} in a mixture of encodings: {file}", ENCODING_HINT) from None
         return replace(self, patterns=((str(folder).rstrip("/"), patterns), *self.patterns))
 
     def ignores(self, path: str, is_folder: bool) -> bool:

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.common.errors import UsageError
+from holdfast.config.decoding import ENCODING_HINT, decode
 from holdfast.config.errors import SourceError, describe_os_error
 from holdfast.config.options.parameters import suggest_spelling
 from holdfast.config.sources.git_ignore import IgnoreRules
@@ -72,11 +73,19 @@ def read_named_file(folder: Path, name: Path | str) -> str:
 
 
 def read_small_text(path: Path) -> str:
-    """Return the text of a regular file that a reader has found. Raises SourceError beyond `MAX_FILE_BYTES`."""
+    """Return `read_small_file` as text. Raises SourceError for an unknown encoding, which would alter a password."""
+    try:
+        return decode(read_small_file(path))
+    except UnicodeDecodeError:
+        raise SourceError("is not UTF-8 text", ENCODING_HINT) from None
+
+
+def read_small_file(path: Path) -> bytes:
+    """Return the content of a regular file that a reader has found. Raises SourceError beyond `MAX_FILE_BYTES`."""
     try:
         if (size_bytes := path.stat().st_size) > MAX_FILE_BYTES:
             raise SourceError(f"has {size_bytes} bytes; at most {MAX_FILE_BYTES} are allowed")
-        return path.read_text(encoding="utf-8", errors="replace")
+        return path.read_bytes()
     except OSError as error:
         raise SourceError(f"cannot be read: {describe_os_error(error)}") from error
 

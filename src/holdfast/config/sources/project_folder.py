@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
+from holdfast.config.decoding import decode
 from holdfast.config.errors import SourceError
 from holdfast.config.sources.git_ignore import IgnoreRules
 from holdfast.config.sources.tree import is_excluded
@@ -53,7 +54,7 @@ def format_paths(paths: Sequence[str]) -> str:
 def read_head(path: Path) -> str:
     """Return the first `MAX_FILE_BYTES` of a file that `ProjectFolder` has found; "" if it is unreadable."""
     with suppress(OSError), path.open("rb") as stream:
-        return stream.read(MAX_FILE_BYTES).decode(errors="replace")
+        return decode(stream.read(MAX_FILE_BYTES), errors="replace")
     return ""
 
 

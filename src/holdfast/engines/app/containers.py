@@ -112,7 +112,7 @@ def _read_ignore_rules(options: AppOptions, read_file: Callable[[str], str]) -> 
     """Return the text of the file that keeps paths out of a build. One that is named after the Dockerfile wins."""
     prefixes = (options.image, posixpath.join(options.build_context, ""))
     names = (f"{prefix}.{kind}ignore" for prefix in prefixes for kind in ("container", "docker"))
-    return next(filter(None, map(read_file, names)), "").removeprefix("\ufeff")
+    return next(filter(None, map(read_file, names)), "")
 
 
 def _login_commands(options: AppOptions) -> tuple[str, ...]:

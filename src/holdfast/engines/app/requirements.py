@@ -61,7 +61,7 @@ def _read_existing(name: str, read_file: Callable[[str], str]) -> str:
 def _read_lines(name: str, read_file: Callable[[str], str], depth: int) -> Iterator[str]:
     if depth > _MAX_INCLUDE_DEPTH:
         raise ValueError(f"{name} includes itself")
-    # `pip freeze >requirements.txt` writes UTF-16 in PowerShell. Reduce that to its ASCII characters.
+    # In PowerShell, `pip freeze >>requirements.txt` appends UTF-16 to any file. Reduce that to its ASCII characters.
     text = re.sub("[\0\ufeff\ufffd]", "", _read_existing(name, read_file))
     for raw_line in re.sub(r"\\\r?\n", " ", text).splitlines():
         line = re.sub(r"(^|\s)#.*", "", raw_line).strip()

@@ -14,6 +14,7 @@ from holdfast.cli.terminal import say, show
 from holdfast.common.errors import KnownError, UsageError
 from holdfast.common.text import clean, counted, format_list
 from holdfast.config.errors import SpecError
+from holdfast.config.load import cluster_text
 from holdfast.config.sources.named_paths import refuse_stray_link
 from holdfast.core.apply.steps import apply_plan
 from holdfast.core.contract.hooks.dumps import Dumps
@@ -78,7 +79,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
         say(f"the site is open at https://{hostname}/")
     else:
         say("the site is already open, so nothing was imported; add --replace to import the dump and the uploads")
-    if wordpress.REHEARSAL in file.read_text():
+    if wordpress.REHEARSAL in cluster_text(file):
         say(f"this is a rehearsal, so WordPress's cron is disabled: see `schedule` in {file}")
 
 
@@ -178,7 +179,7 @@ def _read_old_site(folder: Path, file: Path) -> OldSite:
         raise UsageError(
             f"writing {file} and {code_dir}/ would modify the old site's folder {folder}: run this in another folder"
         )
-    if file.exists() and not file.read_text().startswith(wordpress.HEADING):
+    if file.exists() and not cluster_text(file).startswith(wordpress.HEADING):
         raise KnownError(f"{file} already exists: run this in an empty folder, or see docs/how-to/move-in.md")
     if code_dir.exists() and not wordpress.is_copy(code_dir):
         raise KnownError(f"{code_dir}/ exists, and no earlier move created it: run this in an empty folder")
@@ -187,7 +188,7 @@ def _read_old_site(folder: Path, file: Path) -> OldSite:
 
 def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: MoveOptions, replace_data: bool) -> None:
     """Write the cluster file, unless it was edited. Raises UsageError if the cluster runs on other servers."""
-    old_text = file.read_text() if file.exists() else ""
+    old_text = cluster_text(file) if file.exists() else ""
     if old_text and not is_unedited(old_text, _STAMP):
         if options != MoveOptions():
             say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
@@ -229,7 +230,7 @@ def _read_previous_options(file: Path) -> MoveOptions:
     servers = Servers({server.name: server.address for server in spec.hosts}, spec.edge.vip or "")
     mail = spec.mail.model_dump(exclude_defaults=True) if spec.mail else {}
     real_servers = None if servers.in_lab else servers
-    is_rehearsal = real_servers is not None and wordpress.REHEARSAL in file.read_text()
+    is_rehearsal = real_servers is not None and wordpress.REHEARSAL in cluster_text(file)
     return MoveOptions(real_servers, "" if hostname == LAB_VIP else hostname, spec.edge.acme, mail, is_rehearsal)
 
 

@@ -4,6 +4,7 @@ import html
 from pathlib import Path
 
 from holdfast.common.errors import UsageError
+from holdfast.config.decoding import decode
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.hooks.modes import MAINTENANCE_PROGRAM, MAX_PAGE_BYTES, MaintenanceReport
 from holdfast.core.contract.kinds import HttpTerms
@@ -30,7 +31,7 @@ def make_page(message: str) -> str:
 def read_page(path: Path) -> str:
     """Return the user's own page. Raises UsageError if the edge cannot serve it."""
     try:
-        return _validate_page(path.read_text(encoding="utf-8"), str(path))
+        return _validate_page(decode(path.read_bytes()), str(path))
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from None
     except UnicodeError:

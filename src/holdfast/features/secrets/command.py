@@ -52,7 +52,8 @@ def secret_set(
 
 
 def _read_value(name: str) -> str:
-    value = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
+    # A file from Windows may begin with a byte-order mark.
+    value = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read().removeprefix("\ufeff")
     # A password manager that fails prints nothing.
     if not value.strip():
         raise UsageError(f"no value was given for {name}: nothing was changed. For an empty value, add --empty")
@@ -65,13 +66,15 @@ def _read_value(name: str) -> str:
 
 
 def secret_import(
-    env_file: Annotated[Path, typer.Argument(help="A file with lines NAME=VALUE, or - for standard input.")] = STDIN,
+    env_file: Annotated[
+        Path, typer.Argument(help="Lines NAME=VALUE or a JSON object; - for standard input.")
+    ] = STDIN,
     app: AppOption = "",
     apply: ApplyOption = False,
     yes: YesOption = False,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Set all variables of a .env file as secrets. Other secrets stay, and a file with an error changes nothing.
+    """Set all variables of a .env or JSON file as secrets. Other secrets stay. A file with an error changes nothing.
 
     Variables that the cluster provides, such as DATABASE_URL, are left out. So are those under `environment`.
     """

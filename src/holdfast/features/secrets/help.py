@@ -11,8 +11,8 @@ VERBS = {
     ),
     "secret import": Verb(
         CHANGE,
-        "Set all variables of a .env file as secrets.",
-        ("holdfast secret import .env --apply", "heroku config --shell | holdfast secret import"),
+        "Set all variables of a .env or JSON file as secrets.",
+        ("holdfast secret import .env --apply", "heroku config --json | holdfast secret import"),
     ),
     "secret list": Verb(LOOK, "The names of each application's secrets.", ("holdfast secret list",)),
     "secret remove": Verb(CHANGE, "Remove a secret variable.", ("holdfast secret remove STRIPE_KEY",)),

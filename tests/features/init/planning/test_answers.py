@@ -216,9 +216,7 @@ def test_an_unclear_answer_is_asked_back(text: str, words: str) -> None:
     assert words in str(told.value)
 
 
-@pytest.mark.parametrize(
-    "content", ["# Bäckerei".encode("latin-1"), "peak: 2".encode("utf-16"), bytes(range(256))], ids=len
-)
+@pytest.mark.parametrize("content", ["# Bäckerei".encode("latin-1"), bytes(range(256))], ids=len)
 def test_a_file_in_another_encoding_is_refused(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "answers.yaml").write_bytes(content)
     with pytest.raises(SpecError, match="save it as UTF-8"):

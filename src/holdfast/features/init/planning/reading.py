@@ -49,13 +49,17 @@ _LOSS_THRESHOLDS_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.
 _AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.)(?<!no )peak$|^peak\b)"
 # Text in brackets is a remark, and is not parsed.
 _REMARK = r"\(([^()]*)\)"
+# Emoji, and scripts such as Persian, need these invisible characters between their own.
+_JOINERS = re.compile(r"(?<=[^\0-\x7f])[\u200c\u200d\U000e0020-\U000e007f]")
 
 
 def validate_answer(key: str, text: str) -> str:
     """Validate an answer, and return the text to store for it; "" for "I don't know". Raises FieldError."""
     text = " ".join(text.split())
-    if len(text) > MAX_ANSWER_LENGTH or not text.isprintable():
+    if len(text) > MAX_ANSWER_LENGTH:
         raise FieldError(f"must be at most {MAX_ANSWER_LENGTH} printable characters")
+    if hidden := next((char for char in _JOINERS.sub("", text) if not char.isprintable()), ""):
+        raise FieldError(f"must have only printable characters, and U+{ord(hidden):04X} is none", "remove it")
     if key not in QUESTIONS:
         raise FieldError("no such question", did_you_mean(key, QUESTIONS))
     # A vague size, such as "small", counts as unknown too.

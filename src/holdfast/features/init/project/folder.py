@@ -79,7 +79,7 @@ class Project:
     def read_json(self, name: str) -> dict[str, Any]:
         """Return the object in a JSON file; {} if the file is missing. Raises KnownError if it is malformed."""
         try:
-            document = json.loads(self.read(name).lstrip("\ufeff") or "{}")
+            document = json.loads(self.read(name) or "{}")
         except (ValueError, RecursionError) as error:
             raise KnownError(f"{name} is not valid JSON: {error}") from None
         return document if isinstance(document, dict) else {}

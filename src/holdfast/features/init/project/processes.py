@@ -11,7 +11,7 @@ from holdfast.features.init.planning.units import slugify
 from holdfast.features.init.project.folder import Plan, Project, Question, module_name
 
 # Heroku's own pattern for a line of a Procfile.
-_PROCESS = re.compile(r"(?m)^\ufeff?([A-Za-z0-9_-]+)[ \t]*:[ \t]*(\S(?:.*\S)?)")
+_PROCESS = re.compile(r"(?m)^([A-Za-z0-9_-]+)[ \t]*:[ \t]*(\S(?:.*\S)?)")
 # These processes are started by hand, or Holdfast has its own.
 _UNUSED_PROCESS = re.compile(r"console|rake|shell|redis|.*[_-]web")
 # The libraries for background jobs, with their workers' command if that is the same in all projects.
