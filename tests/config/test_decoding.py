@@ -10,10 +10,12 @@ from holdfast.config.errors import SpecError
 from holdfast.config.load import cluster_text, load
 from holdfast.config.sources.named_paths import read_named_file
 from holdfast.config.sources.project_folder import ProjectFolder
+from holdfast.core.errors import RunError
 from holdfast.core.opening import is_lab_copy
 from holdfast.features.init.planning.reading import format_answers_file, read_answers
 from holdfast.features.init.project.folder import IMAGE_FILE
 from holdfast.features.maintenance.steps import read_page
+from holdfast.state.key_leaks import refuse_master_keys
 from tests.support.init_projects import make_plan
 
 CLUSTER = "name: shop\nhosts: {a: 10.5.0.1}\nlayers:\n  app:\n    source: web\n    command: serve\n"
@@ -114,3 +116,11 @@ def test_an_answer_may_have_an_emoji_with_a_joiner() -> None:
     assert read_answers(format_answers_file(answers), "answers.yaml").texts["notes"] == "ask 👩\u200d💻"
     with pytest.raises(SpecError, match=r"U\+202E"):
         read_answers("notes: a\u202eb", "answers.yaml")
+
+
+@pytest.mark.parametrize(
+    ("text", "name"), [("a-recovery-key\n", "the recovery key"), ("-PRIVATE KEY-----\nheader\nsecret\n", "the CA")]
+)
+def test_a_master_key_is_found_in_every_encoding_that_is_read(save, text: str, name: str) -> None:
+    with pytest.raises(RunError, match=f"contains {name}"):
+        refuse_master_keys([save("password", text)], "a-recovery-key", {"the CA": "begin\nheader\nsecret\n"})
