@@ -124,7 +124,7 @@ def test_a_vault_that_cannot_be_read_is_one_sentence(desk: Desk) -> None:
     assert (code, said.count("\n"), "vault.json cannot be read" in said) == (Exit.ERROR, 1, True)
 
 
-def test_check_names_archives_that_a_php_site_would_serve(desk: Desk) -> None:
+def test_check_names_archives_that_a_php_site_does_not_serve(desk: Desk) -> None:
     (desk.folder / "php.yaml").write_text(
         "name: x\nhosts: {a: 10.77.0.11}\nlayers:\n  app: {source: site, php: public}\n"
     )
@@ -135,10 +135,9 @@ def test_check_names_archives_that_a_php_site_would_serve(desk: Desk) -> None:
             path.touch()
         return desk.holdfast("check", "-f", "php.yaml", "-o", "json")[1]
 
-    assert "download" not in checked_with(
-        "public/index.php", "old.zip", "public/fonts/a.zip", "public/.old/backup.zip"
-    )
-    assert "download 'backups/may.zip' and 1 more" in checked_with("public/site.tar.gz", "public/backups/may.zip")
+    assert "not served" not in checked_with("public/index.php", "old.zip", "public/downloads/a.zip")
+    said = checked_with("public/site.tar.gz", "public/backups/may.zip")
+    assert "not served: 'public/site.tar.gz', 'public/backups/may.zip'" in said
 
 
 # Streams
