@@ -9,6 +9,8 @@ import pytest
 from holdfast.common.errors import Exit, UsageError
 from holdfast.config.load import load
 from holdfast.config.sources.tree import is_excluded
+from holdfast.config.validation.refusals import refuse_unsafe_applications
+from holdfast.core.design.design import make_design
 from holdfast.features.init.project.folder import IMAGE_FILE, read_project
 from tests.support.cli import Desk, Keyboard
 from tests.support.init_projects import (
@@ -155,13 +157,39 @@ def test_uploads_without_a_known_folder_are_a_doubt(tmp_path):
         {"migrations/1.js": ""},
         {"lock.lua": ""},
         node("pg", "pg-boss"),
-        {"Dockerfile": "FROM php:8.3-apache\nCOPY . .\nEXPOSE 80\n", "index.php": "<?php"},
     ],
 )
 def test_pooling_is_neither_offered_nor_accepted_with_session_state(tmp_path, files):
     assert "pooling" not in make_plan(tmp_path, node("pg") | files).questions
     with pytest.raises(UsageError, match="may need a session"):
         make_plan(tmp_path, {}, pooling="yes")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"go.mod": "module a\nrequire github.com/lib/pq v1.10.9", "main.go": "package main"},
+        {"go.mod": "module a\nrequire github.com/jackc/pgx/v4 v4.18.1", "main.go": "package main"},
+        {"requirements.txt": "flask\npg8000", "app.py": "app = Flask(__name__)"},
+        node("postgres"),
+        node("pg") | {"Dockerfile": "FROM php:8.3-apache\nCOPY . .\nEXPOSE 80\n", "index.php": "<?php"},
+    ],
+)
+def test_pooling_is_neither_offered_nor_accepted_with_an_untried_driver(tmp_path, files):
+    assert "pooling" not in make_plan(tmp_path, files).questions
+    with pytest.raises(UsageError, match="needs a driver that was tried"):
+        make_plan(tmp_path, {}, pooling="yes")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "files",
+    [DJANGO, DJANGO | {".python-version": "3.12"}, node("pg"), {"index.php": "<?php new PDO('pgsql:host=a');"}],
+)
+def test_check_accepts_the_pooling_that_init_has_written(desk, files):
+    init(desk, files, "--pooling", "yes")
+    assert read_layers()["app"]["database_pooling"]
+    refuse_unsafe_applications(FILE, make_design(load(FILE)))
 
 
 def test_pooling_is_offered_but_is_no_default(tmp_path):

@@ -1,4 +1,4 @@
-"""Find setups that would lose an application's files or logins, although the cluster file does not choose that."""
+"""Find setups that would lose an application's data or logins, although the cluster file does not choose that."""
 
 import posixpath
 import re
@@ -10,6 +10,7 @@ from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Problem, ShardedOptions, Spec
 from holdfast.engines.app.installer import check_installer
 from holdfast.engines.app.php_syntax import find_calls
+from holdfast.engines.app.pooled_drivers import AppSoftware, find_driver_doubt
 from holdfast.engines.app.shared_folders import find_sqlite_variable
 from holdfast.engines.app.spec import AppOptions, cache_layers_by_variable
 from holdfast.engines.app.volumes import sharing_remedy
@@ -21,6 +22,7 @@ def refusals(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
     yield from _check_unshared_folders(spec, layer)
     yield from _check_sessions(spec, layer, tree)
     yield from _check_sqlite(spec, layer, tree)
+    yield from _check_pooled_driver(spec, layer, tree)
     yield from check_installer(spec, layer, tree)
 
 
@@ -92,3 +94,21 @@ def _check_sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
     candidates = (name for name in tree.names if name.startswith(prefixes))
     if database := next((name for name in candidates if tree.read(name).startswith("SQLite format 3\0")), ""):
         yield Problem(("layers", layer.name, "files"), message.format(quote_input(database)), SHARED_SQLITE_REMEDY)
+
+
+def _check_pooled_driver(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
+    options = AppOptions.of(layer)
+    if options.pooled_driver_checked or not any(map(options.is_pooled, spec.of_kind("database"))):
+        return
+    if options.package or (options.image and not options.has_dockerfile):
+        doubt = "its code is not in a source folder"
+    else:
+        software = AppSoftware(tree, options.packages, options.requirements, options.image, bool(options.php))
+        doubt = find_driver_doubt(software)
+    if doubt:
+        message = f"behind a pooler, some drivers run one request's values in another's statement, and {doubt}"
+        hint = (
+            "remove this option; or check the driver as docs/how-to/pooling.md says, and write "
+            "`pooled_driver_checked: true`"
+        )
+        yield Problem(("layers", layer.name, "database_pooling"), message, hint)

@@ -35,9 +35,6 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
         message = f"every release copies the private key {quote_input(key_file)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")
     yield from _check_dotenv(options, tree, f"{location}.source")
-    if options.database_pooling and options.image and any(name.endswith(".php") for name in tree.names):
-        message = "behind a pooler, PDO silently rolls transactions back unless it has PHP 8.4 and libpq 17 or later"
-        yield Finding(message, f"{location}.database_pooling", "check the image's versions, or remove this option")
     uses_npm = options.install and not options.image and "package.json" in tree.names
     if uses_npm and (conflict := node_version_conflict(tree.read("package.json"), spec.debian)):
         yield Finding(conflict, f"{location}.source", NODE_REMEDY)

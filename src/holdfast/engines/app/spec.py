@@ -290,7 +290,12 @@ class AppOptions(ResourceOptions):
         default=False,
         description="If true, the web process reaches PostgreSQL through PgBouncer, and its queries wait during a "
         "switchover instead of failing. Session locks, LISTEN, temporary tables, SET and held cursors then work only "
-        "with DATABASE_DIRECT_URL.",
+        "with DATABASE_DIRECT_URL. The source must show a driver that was tried, or you set `pooled_driver_checked`.",
+    )
+    pooled_driver_checked: bool = Field(
+        default=False,
+        description="Set to true if you have checked that the application's driver works behind PgBouncer in "
+        "transaction mode. With some drivers, one request's values go into another request's statement.",
     )
     cache_tls: bool = Field(
         default=True,

@@ -7,13 +7,11 @@ from dataclasses import replace
 import pytest
 
 from holdfast.config.errors import SpecError
-from holdfast.config.sources.tree import Tree
 from holdfast.core.apply.drain import find_dependent_clients
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import State
 from holdfast.core.contract.warnings import Code
 from holdfast.core.design.design import make_design
-from holdfast.engines.app.source_check import source_weaknesses
 from holdfast.engines.database.pgbouncer.readings import read_pool
 from holdfast.engines.database.pgbouncer.spec import PoolerNames
 from holdfast.features.check.switchovers import describe_switchover_costs, list_switchover_costs
@@ -69,13 +67,6 @@ def test_a_container_finds_the_pooler_at_the_default_port():
     assert "app.pooled.env" in web
     assert "5432:5003" in worker
     assert "app.pooled.env" not in worker
-
-
-@pytest.mark.parametrize(("options", "count"), [(f"{POOLED}, image: Dockerfile", 1), (POOLED, 0)])
-def test_check_warns_of_pooled_php_that_is_not_debians(options, count):
-    spec = design_of(app(options=options)).spec
-    findings = source_weaknesses(spec, spec.layers["app"], Tree(("Dockerfile", "index.php"), lambda _: ""))
-    assert sum("PDO" in str(finding) for finding in findings) == count
 
 
 def test_a_staging_copy_has_the_variables_but_no_pooler():

@@ -65,7 +65,7 @@ def plan_django(project: Project, plan: Plan) -> None:
     _plan_commands(project, plan, root, wsgi_file, settings)
     _plan_static_files(project, plan, toolchain, root, settings)
     plan_cache(project, plan)
-    plan_pooling(project, plan)
+    plan_pooling(project, plan, driver)
     plan.environment |= {"DJANGO_SETTINGS_MODULE": OVERLAY_MODULE, "DJANGO_ALLOWED_HOSTS": ",".join(plan.addresses)}
     plan.secrets.append("SECRET_KEY")
     needs = find_needs(project, "\n".join(read_procfile(project).values()))

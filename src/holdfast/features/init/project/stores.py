@@ -6,6 +6,8 @@ from collections.abc import Collection
 from holdfast.common.errors import UsageError
 from holdfast.common.text import join_names
 from holdfast.config.fields import quote_input
+from holdfast.config.sources.tree import Tree, is_excluded
+from holdfast.engines.app.pooled_drivers import AppSoftware, find_driver_doubt
 from holdfast.features.init.planning.software import MYSQL
 from holdfast.features.init.project.folder import UNKNOWN_CODE, Plan, Project, Question
 from holdfast.features.init.project.variables import DATABASE_VARIABLES, read_examples
@@ -169,8 +171,11 @@ def select_database(project: Project, plan: Plan, variables: Collection[str]) ->
     return sorted(name for name in names - plan.environment.keys() if has_choice or name in samples)
 
 
-def plan_pooling(project: Project, plan: Plan) -> None:
-    """Offer pooled connections, unless the project shows that it needs sessions. Raises UsageError."""
+def plan_pooling(project: Project, plan: Plan, added_packages: Collection[str] = ()) -> None:
+    """Offer pooled connections if the driver was tried, and nothing needs a session. Raises UsageError.
+
+    ``added_packages`` are Python packages that the plan installs although the project does not list them.
+    """
     if "database" not in plan.layers or plan.has_mariadb:
         return
     signs = sorted(filter(_SESSION_LIBRARY.fullmatch, project.dependencies))
@@ -181,12 +186,21 @@ def plan_pooling(project: Project, plan: Plan) -> None:
         signs.append("migrations in its web process")
     if not project.code.strip() or project.find(UNKNOWN_CODE):
         signs.append("code that init cannot read")
-    # An older PDO sends DEALLOCATE, which fails behind a pooler and silently rolls the transaction back.
-    if project.find(r".*\.php"):
-        signs.append("PHP")
     if signs and plan.answers.get("pooling") == "yes":
         raise UsageError(f"--pooling yes is unsafe: the project uses {signs[0]}, which may need a session")
-    if not signs or "pooling" in plan.answers:
+    software = AppSoftware(
+        Tree(tuple(name for name in project.names if not is_excluded(name, plan.exclude)), project.read),
+        requirements=(*plan.app.get("requirements", ()), *added_packages),
+        image=plan.app.get("image", ""),
+        is_php="php" in plan.app,
+    )
+    doubt = find_driver_doubt(software)
+    if doubt and plan.answers.get("pooling") == "yes":
+        raise UsageError(
+            f"--pooling yes needs a driver that was tried behind a pooler, but {doubt}. Leave the option out; "
+            "docs/how-to/pooling.md says how to check a driver and add pooling later"
+        )
+    if not (signs or doubt) or "pooling" in plan.answers:
         text = "Pool the connections, so that requests only wait during a switchover?"
         answer = plan.choose(Question("pooling", text, "no", choices=("yes", "no")))
         plan.app |= {"database_pooling": True} if answer == "yes" else {}

@@ -1,0 +1,116 @@
+"""Debian's drivers, directly and behind a real PgBouncer with its generated settings. The router is left out."""
+
+import json
+import os
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+import pytest
+
+from holdfast.core.contract.kinds import PATIENT_ADDRESS
+from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import Certificate
+from holdfast.engines.app.pooled_drivers import TRIED_DRIVERS
+from holdfast.engines.database.pgbouncer.spec import PoolerNames
+from holdfast.host.waiting import holds_within
+from holdfast.state import authority
+from tests.support.cluster_files import build_design, cluster_file
+from tests.support.project import DATA
+from tests.support.rig import Rig, make_values, running_rig
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="a rig needs root")]
+
+PACKAGES = (
+    *("node-pg", "nodejs", "pgbouncer", "php-cli", "php-pgsql", "postgresql"),
+    *("python3-asyncpg", "python3-pg8000", "python3-psycopg", "python3-psycopg2"),
+)
+DESIGN = build_design(cluster_file("app: {source: x, command: run, database_pooling: true}, database: {}", hosts="a"))
+POOLER = PoolerNames(DESIGN.spec.layers["app"])
+CLIENTS = {"node-postgres": ("node", "/drivers/client.js"), "PDO": ("php", "/drivers/client.php")}
+PROGRAMS = "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin); "
+READ, DELETED = range(1, 501), range(501, 1001)
+# More statements than a driver or the pooler keeps, so that both have to close some.
+INSERTED = range(1001, 1601)
+
+
+def as_user(name: str) -> tuple[str, ...]:
+    return ("setpriv", f"--reuid={name}", f"--regid={name}", "--clear-groups")
+
+
+def client_argv(driver: str, port: int) -> tuple[str, ...]:
+    return (*CLIENTS.get(driver, ("python3", "/drivers/client.py", driver)), str(port))
+
+
+@dataclass(frozen=True)
+class Database:
+    rig: Rig
+    direct_port: int
+
+    def sql(self, statement: str, user: str = "app", port: int = 0, check: bool = True) -> str:
+        login = f"host=127.0.0.1 port={port or self.direct_port} user={user} password=unused"
+        return self.rig.run("psql", "-qAt", login, "--command", statement, check=check).stdout.strip()
+
+    def read_while_deleting(self, driver: str, port: int) -> tuple[list[list[str]], list[int]]:
+        """Return the answers that five clients at once got, and the rows that are left."""
+        self.sql("TRUNCATE items; INSERT INTO items SELECT generate_series(1, 1000)")
+        scripts = [
+            *[[("SELECT id FROM items WHERE id = $1", row, False) for row in READ]] * 3,
+            [("DELETE FROM items WHERE id = $1 RETURNING id", row, False) for row in DELETED],
+            [(f"INSERT INTO items VALUES ({row} + $1) RETURNING id", 0, True) for row in INSERTED],
+        ]
+
+        def run(script: list[tuple[str, int, bool]]) -> list[str]:
+            lines = "".join(json.dumps(line) + "\n" for line in script)
+            return self.rig.run(*client_argv(driver, port), stdin=lines).stdout.splitlines()
+
+        with ThreadPoolExecutor(len(scripts)) as threads:
+            answers = list(threads.map(run, scripts))
+        return answers, list(map(int, self.sql("SELECT id FROM items ORDER BY id").split()))
+
+
+@pytest.fixture(scope="module")
+def database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
+    root = authority.new_authority("shop", authority.now())
+    own = authority.issue_certificate(root, Certificate("a", "a", dns=("a",)), authority.now())
+    with running_rig(tmp_path_factory.mktemp("drivers") / "rig", DESIGN, PACKAGES) as rig:
+        rig.install(DESIGN, Member("pgbouncer", "a"), make_values(DESIGN, root, own))
+        # PgBouncer does not start without the bundle that the package ca-certificates puts on a server.
+        rig.write("/etc/ssl/certs/ca-certificates.crt", root.certificate)
+        for path in (DATA / "drivers").glob("client.*"):
+            rig.write(f"/drivers/{path.name}", path.read_text())
+        port = json.loads(rig.read(POOLER.settings_file))["router_port"]
+        made = Database(rig, port)
+        rig.run("install", "-d", "-m", "1777", "/dev/shm")
+        rig.run(*as_user("postgres"), "sh", "-ec", f"{PROGRAMS}initdb --locale=C -E UTF8 --no-sync -D /tmp/data")
+        for suffix in ("crt", "key"):
+            source = f"{POOLER.config_dir}/host.{suffix}"
+            rig.run("install", "-o", "postgres", "-m", "600", source, f"/tmp/data/server.{suffix}")
+        server = f"postgres -D /tmp/data -l -F -k /tmp -p {port} -h 127.0.0.1,{PATIENT_ADDRESS}"
+        rig.start("postgres", *as_user("postgres"), "sh", "-ec", f"{PROGRAMS}exec {server}")
+        assert holds_within(lambda: made.sql("SELECT 1", "postgres", check=False) == "1", 180, 0.5)
+        made.sql("CREATE USER app PASSWORD 'unused'", "postgres")
+        made.sql("CREATE DATABASE app OWNER app", "postgres")
+        made.sql("CREATE TABLE items (id int PRIMARY KEY)")
+        rig.run("install", "-d", "-o", POOLER.user, POOLER.run_dir)
+        rig.start("pooler", *as_user(POOLER.user), "/usr/sbin/pgbouncer", f"{POOLER.config_dir}/pgbouncer.ini")
+        assert holds_within(lambda: made.sql("SELECT 1", port=POOLER.port, check=False) == "1", 60, 0.5)
+        yield made
+
+
+RIGHT_RESULT = ([list(map(str, rows)) for rows in (READ, READ, READ, DELETED, INSERTED)], [*READ, *INSERTED])
+
+
+@pytest.mark.parametrize("driver", TRIED_DRIVERS)
+def test_a_tried_driver_gives_the_same_results_directly_and_pooled(database: Database, driver: str) -> None:
+    assert database.read_while_deleting(driver, database.direct_port) == RIGHT_RESULT
+    assert database.read_while_deleting(driver, POOLER.port) == RIGHT_RESULT
+
+
+def test_pg8000_deletes_rows_that_were_only_read_if_it_is_pooled(database: Database) -> None:
+    assert database.read_while_deleting("pg8000", database.direct_port) == RIGHT_RESULT
+    # It is a race, which a single run may miss.
+    losses = (set(READ) - set(database.read_while_deleting("pg8000", POOLER.port)[1]) for _ in range(5))
+    lost_rows = next(filter(None, losses), set())
+    print(f"pg8000 lost {len(lost_rows)} of {len(READ)} rows that were only read")
+    assert lost_rows
