@@ -45,6 +45,7 @@ from holdfast.core.design.design import Design
 from holdfast.core.errors import GateError, RunError
 from holdfast.core.fleet import Fleet, inspect_hosts
 from holdfast.core.plan.plan import FOREIGN_KEY_PREFIX, PAUSE_KEY_PREFIX, Change, Plan, member_changes
+from holdfast.core.poolers import RESTART_HINT, renew_poolers
 from holdfast.core.remote_tasks import carry_out, run_once
 from holdfast.core.service.requests import ActRequest
 from holdfast.state.formats import EARLY_LEDGER_FORMAT, LEDGER_FORMAT
@@ -284,8 +285,13 @@ async def _run_once_parts(
     }
     await act_on_hosts(ctx, parts)
     for member, once_parts in pending_once.items():
-        for part in once_parts:
-            await run_once(ctx, member, part)
+        try:
+            for part in once_parts:
+                await run_once(ctx, member, part)
+        finally:
+            # Half a migration changes the schema too.
+            if await renew_poolers(ctx.design, ctx.fleet, member.component, ctx.report):
+                ctx.report(f"running web processes have prepared statements for the former schema; {RESTART_HINT}")
 
 
 def _is_needed_before_once(part: Part, once_parts: Iterable[Once]) -> bool:

@@ -116,12 +116,14 @@ PATIENT_ADDRESS = "127.0.0.2"
 class PooledSqlTerms(Terms):
     """A pooler for one application on the same host, with the database's own logins.
 
-    ``unit`` runs it. With the command line ``reconnect``, root makes it replace all its sessions.
+    ``unit`` runs it. With the command line ``reconnect``, root makes it replace all its sessions. The command
+    ``renew`` does that too, and prints "stale" if they had a statement whose columns have changed, or "current".
     """
 
     kind: ClassVar[str] = "pooled-sql"
     unit: str
     reconnect: str
+    renew: tuple[str, ...]
 
 
 class PoolerPauseTerms(Terms):

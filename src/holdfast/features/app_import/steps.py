@@ -68,6 +68,7 @@ from holdfast.features.app_import.uploads import (
 )
 from holdfast.features.init.planning.reading import load_answers
 from holdfast.features.restore.stopping import STOP_NOTICE, application_stopped, has_sqlite
+from holdfast.features.run.schema import changing_schema
 from holdfast.state import copies
 from holdfast.state.history import RESULT_FILES, record_run
 
@@ -164,7 +165,11 @@ def run_import(
         with application_stopped(cluster, component, COMMAND) if must_stop else nullcontext():
             if dump_import and existing_data.tables and design.spec.of_kind("backup"):
                 back_up_database(without_standby(cluster), dump_import.database.layer)
-            result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
+            result = ImportResult()
+            if dump_import:
+                # A stopped application must stay so. Its start replaces the poolers' sessions.
+                with nullcontext() if must_stop else changing_schema(cluster, component):
+                    result = asyncio.run(_import_dump(cluster, dump_import, replace))
             if existing_data.folders and design.spec.of_kind("backup"):
                 back_up_files(without_standby(cluster), layer)
             for file_import in file_imports:

@@ -35,6 +35,7 @@ from holdfast.features.live_import.engine.names import ImporterNames
 from holdfast.features.live_import.engine.readings import COPYING, FAILING
 from holdfast.features.live_import.old_server import LONG_TIMEOUT_S, OldServer
 from holdfast.features.live_import.steps import with_live_import
+from holdfast.features.run.schema import renew_application_poolers
 from holdfast.ssh.connection import WireError
 from holdfast.state import copies
 
@@ -95,6 +96,8 @@ def cut_over(file: Path, app: str, deadline_s: float, without: Sequence[str], ye
     with on_interrupt(CUTOVER_HINT):
         if not running_import.is_old_server_lost:
             confirm(f"Close the site on {address} for good, and let {layer} take over?", yes)
+            # The copy has replaced the tables. No visitor is here yet, so new sessions are enough.
+            renew_application_poolers(running_import.cluster, running_import.cluster.design.member_name_for(layer))
             pause_s = asyncio.run(_commit(running_import, deadline_s)).pause_s
             say(f"committed after a pause of {pause_s:.1f} s: {layer} takes the writes now")
         asyncio.run(_clean_up(running_import, is_committed=True))

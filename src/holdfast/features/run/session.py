@@ -19,6 +19,7 @@ from holdfast.core.cluster import Cluster
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.member import Member
 from holdfast.core.opening import connect_to_first
+from holdfast.features.run.schema import changing_schema
 from holdfast.features.run.terminal import attach, is_interactive
 from holdfast.ssh.client import SshWire
 from holdfast.ssh.connection import WireError
@@ -90,7 +91,11 @@ def run_session(
     # Unless they are handled, these would leave the terminal in raw mode, and the history without an end.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: signal.raise_signal(signal.SIGINT))
-    with on_interrupt("the command is being stopped"), record_run(cluster.file, label, cluster.design.digest) as run:
+    with (
+        on_interrupt("the command is being stopped"),
+        record_run(cluster.file, label, cluster.design.digest) as run,
+        changing_schema(cluster, component),
+    ):
         exit_code = asyncio.run(_run_on_first_host(cluster, component, make_argv, label, variable))
     if exit_code:
         run.end(f"failed: exit code {exit_code}")

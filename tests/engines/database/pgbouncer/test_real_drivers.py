@@ -2,9 +2,12 @@
 
 import json
 import os
-from collections.abc import Iterator
+import shutil
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
@@ -16,7 +19,7 @@ from holdfast.engines.database.pgbouncer.spec import PoolerNames
 from holdfast.host.waiting import holds_within
 from holdfast.state import authority
 from tests.support.cluster_files import build_design, cluster_file
-from tests.support.project import DATA
+from tests.support.project import DATA, ROOT
 from tests.support.rig import Rig, make_values, running_rig
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="a rig needs root")]
@@ -72,7 +75,9 @@ class Database:
 @pytest.fixture(scope="module")
 def database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
     root = authority.new_authority("shop", authority.now())
-    own = authority.issue_certificate(root, Certificate("a", "a", dns=("a",)), authority.now())
+    own = authority.issue_certificate(
+        root, Certificate("a", "a", dns=("a",), addresses=("127.0.0.1",)), authority.now()
+    )
     with running_rig(tmp_path_factory.mktemp("drivers") / "rig", DESIGN, PACKAGES) as rig:
         rig.install(DESIGN, Member("pgbouncer", "a"), make_values(DESIGN, root, own))
         # PgBouncer does not start without the bundle that the package ca-certificates puts on a server.
@@ -114,3 +119,61 @@ def test_pg8000_deletes_rows_that_were_only_read_if_it_is_pooled(database: Datab
     lost_rows = next(filter(None, losses), set())
     print(f"pg8000 lost {len(lost_rows)} of {len(READ)} rows that were only read")
     assert lost_rows
+
+
+@contextmanager
+def kept_client(database: Database, driver: str, statement: str) -> Iterator[Callable[[], list[str]]]:
+    """Yield a function that runs a statement four times, on a pooled connection that stays open."""
+    questions, answers = (Path(f"{database.rig.root}/tmp/{name}") for name in ("questions", "answers"))
+    questions.write_text("")
+    answers.write_text("")
+    script = 'tail -f /tmp/questions | "$@" > /tmp/answers'
+    database.rig.start("client", "sh", "-c", script, "sh", *client_argv(driver, POOLER.port))
+
+    def ask() -> list[str]:
+        count = answers.read_text().count("\n")
+        with questions.open("a") as file:
+            file.write((json.dumps((statement, 1, False)) + "\n") * 4)
+        assert holds_within(lambda: answers.read_text().count("\n") == count + 4, 60, 0.1)
+        return answers.read_text().splitlines()[count:]
+
+    try:
+        yield ask
+    finally:
+        database.rig.stop("client")
+
+
+def run_console(database: Database, command: str) -> str:
+    """Run the pooler's own program, as root does on a server."""
+    if not (source := Path(f"{database.rig.root}/src")).exists():
+        shutil.copytree(ROOT / "src", source, ignore=shutil.ignore_patterns("__pycache__", "features", "testing"))
+    program = "/src/holdfast/engines/database/pgbouncer/service/console.py"
+    return database.rig.run("env", "PYTHONPATH=/src", "python3", "-P", program, POOLER.settings_file, command).stdout
+
+
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+def test_renewing_finds_and_removes_a_stale_statement(database: Database, driver: str) -> None:
+    """Each new client stands for a restart of the web process."""
+    database.sql(f"CREATE TABLE {driver} AS SELECT 1 AS id")
+    statement = f"SELECT * FROM {driver} WHERE id = $1"
+    with kept_client(database, driver, statement) as ask:
+        assert ask() == ["1"] * 4
+        database.sql(f"ALTER TABLE {driver} ADD colour text")
+        assert run_console(database, "renew") == "stale\n"
+    with kept_client(database, driver, statement) as ask:
+        assert ask() == ["1"] * 4
+        # Until it is renewed, each session that has the statement fails.
+        database.sql(f"ALTER TABLE {driver} ADD size text")
+        assert any("cached" in answer for answer in ask())
+        assert run_console(database, "renew") == "stale\n"
+        assert ask() == ["1"] * 4
+
+
+def test_a_change_that_leaves_all_statements_valid_needs_no_restart(database: Database) -> None:
+    run_console(database, "RECONNECT")
+    database.sql("CREATE TABLE notes AS SELECT 1 AS id")
+    with kept_client(database, "asyncpg", "SELECT id FROM notes WHERE id = $1") as ask:
+        assert ask() == ["1"] * 4
+        database.sql("ALTER TABLE notes ADD colour text")
+        assert run_console(database, "renew") == "current\n"
+        assert ask() == ["1"] * 4

@@ -35,9 +35,10 @@ def declare(spec: Spec, application: Layer, _host: Host) -> Declaration:
     """Offer pooled connections to the application, and pauses to its database."""
     names, database = PoolerNames(application), find_database(spec, application)
     assert database
+    console = (CONSOLE_PROGRAM, names.settings_file)
     return Declaration(
         offers=(
-            Offer(PooledSqlTerms(names.unit, f"{CONSOLE_PROGRAM} {names.settings_file} RECONNECT"), names.port),
+            Offer(PooledSqlTerms(names.unit, " ".join((*console, "RECONNECT")), (*console, "renew")), names.port),
             Offer(PoolerPauseTerms(), names.pause_port, layer=database.name),
         ),
         needs=(

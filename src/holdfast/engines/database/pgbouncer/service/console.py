@@ -1,16 +1,36 @@
 """Run a command of a pooler's console: pooler-console SETTINGS COMMAND
 
-This module also runs psql with the login of the pooler's application.
+The command `renew` is Holdfast's own: see `PooledSqlTerms`. This module also runs psql with the login of the
+pooler's application.
 """
 
+import csv
 import os
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import commands, records
+from holdfast.host.errors import HostError
 
 TIMEOUT_S = 5.0
+STALE_MESSAGE = "a prepared statement has other columns now"
+# Fails with `STALE_MESSAGE` if a statement of this session would now return other columns. It runs none of them.
+FIND_STALE_SQL = """
+DO $$ DECLARE kept record; types regtype[]; BEGIN
+    SET LOCAL lock_timeout = '1s';
+    FOR kept IN SELECT * FROM pg_catalog.pg_prepared_statements WHERE NOT from_sql AND result_types IS NOT NULL LOOP
+        BEGIN
+            EXECUTE format('PREPARE holdfast_trial %s AS %s',
+                '(' || nullif(array_to_string(kept.parameter_types, ','), '') || ')', kept.statement);
+        EXCEPTION WHEN OTHERS THEN CONTINUE;
+        END;
+        SELECT result_types INTO types FROM pg_catalog.pg_prepared_statements WHERE name = 'holdfast_trial';
+        EXECUTE 'DEALLOCATE holdfast_trial';
+        IF types IS DISTINCT FROM kept.result_types THEN RAISE 'a prepared statement has other columns now'; END IF;
+    END LOOP;
+END $$;
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +71,19 @@ def query_as_application(settings: PoolerSettings, port: int, text: str, timeout
     return commands.run(argv, timeout_s, stdin_data=text, env={"PGPASSWORD": settings.password}, cwd="/")
 
 
+def renew(settings: PoolerSettings) -> bool:
+    """Replace all sessions, and return whether a stale statement was found in them. Raises HostError."""
+    servers = csv.DictReader(ask_console(settings, "SHOW SERVERS;", TIMEOUT_S).stdout_or_raise().splitlines())
+    idle_count = sum(server["state"] in ("idle", "used") for server in servers)
+    # The pooler uses its idle sessions in turn. A busy one has none, and gives whichever is free first.
+    search = query_as_application(settings, settings.port, FIND_STALE_SQL * max(idle_count, 1), 2 * TIMEOUT_S)
+    ask_console(settings, "RECONNECT;", TIMEOUT_S).stdout_or_raise()
+    if STALE_MESSAGE in search.stderr:
+        return True
+    search.stdout_or_raise()
+    return False
+
+
 def _psql_argv(settings: PoolerSettings, *options: str) -> tuple[str, ...]:
     user = settings.system_user
     as_pooler = ("/usr/bin/setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups")
@@ -59,4 +92,10 @@ def _psql_argv(settings: PoolerSettings, *options: str) -> tuple[str, ...]:
 
 if __name__ == "__main__":
     pooler_settings = records.read(PoolerSettings, Path(sys.argv[1]))
-    sys.stdout.write(ask_console(pooler_settings, f"{sys.argv[2]};", TIMEOUT_S).stdout_or_raise())
+    try:
+        if sys.argv[2] == "renew":
+            print("stale" if renew(pooler_settings) else "current")
+        else:
+            sys.stdout.write(ask_console(pooler_settings, f"{sys.argv[2]};", TIMEOUT_S).stdout_or_raise())
+    except HostError as error:
+        sys.exit(str(error))
