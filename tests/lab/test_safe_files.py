@@ -157,6 +157,9 @@ def test_sqlite_that_appears_in_a_shared_folder_is_refused(cluster: LabCluster) 
     write(cluster, "a", "data/store", "SQLite format 3".ljust(4096, "\0"))
     try:
         cluster.inside("a", "systemctl", "start", "app-sqlite")
+        assert "will damage SQLite" not in str(cluster.status()), "so far it is like an upload"
+        write(cluster, "a", "data/store", "SQLite format 3".ljust(8192, "\0"))
+        cluster.inside("a", "systemctl", "start", "app-sqlite")
         assert "will damage SQLite (data/store)" in str(cluster.status())
         assert "would damage the SQLite database data/store" in apply_fails(cluster)
         assert fetch(cluster, "a", "") == ["home"]

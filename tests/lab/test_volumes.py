@@ -146,6 +146,8 @@ def test_a_container_gets_its_mounts_back(cluster: LabCluster) -> None:
 def test_sqlite_is_reported(cluster: LabCluster) -> None:
     run_in(cluster, "a", "flows", "printf 'SQLite format 3\\0' > /data/store; truncate -s 4096 /data/store")
     cluster.inside("a", "systemctl", "start", "app-flows-sqlite")
+    run_in(cluster, "a", "flows", "printf '%4096s' more >> /data/store")
+    cluster.inside("a", "systemctl", "start", "app-flows-sqlite")
     try:
         assert "will damage SQLite (/data/store)" in str(cluster.status())
     finally:

@@ -174,10 +174,14 @@ def test_sqlite_is_found_on_shared_volumes_only_and_behind_no_link(tmp_path: Pat
         with closing(sqlite3.connect(contents_of(settings, path) / "a/store")) as database:
             database.execute("CREATE TABLE notes (text)")
     report, other = tmp_path / "report", ("/other", str(contents_of(settings, "/other")))
-    sqlite.main(str(report), *other)
+    folders = ("/data", str(contents_of(settings, "/data")), *other)
+    sqlite.main(str(report), *folders)
+    os.utime(contents_of(settings, "/own") / "a/store", (0, 0))
+    sqlite.main(str(report), *folders)
     assert report.read_text() == ""
+    os.utime(contents_of(settings, "/data") / "a/store", (0, 0))
     with pytest.raises(HostError, match="would damage the SQLite database /data/a/store: "):
-        sqlite.main(str(report), "/data", str(contents_of(settings, "/data")), *other)
+        sqlite.main(str(report), *folders)
     reading = read_sqlite_report({"sqlite": report.read_text()})
     assert "(/data/a/store)" in reading.warnings[Code.SQLITE_ON_SHARED_VOLUME]
     assert not read_sqlite_report({"sqlite": None}).warnings
