@@ -76,6 +76,7 @@ def test_a_tried_driver_needs_no_line(tmp_path, options, files):
         (RUN, pip("psycopg[binary]==3.1.18"), "no psycopg before"),
         (RUN, pip("psycopg~=3.1.18"), "no psycopg before"),
         (RUN, pip("psycopg") | {"uv.lock": "[[package]]\nname = 'psycopg'\nversion = '3.1.9'"}, "no psycopg before"),
+        (RUN, pip("psycopg2") | {"uv.lock": "[[package]]\nname = 'pg8000'\nversion = '1.31'"}, "pg8000"),
         (IMAGE, DOCKERFILE | pip("psycopg"), "libpq 17"),
         (IMAGE, {"Dockerfile": "FROM python\nRUN pip install pg8000"} | pip("psycopg2"), "pg8000"),
         (IMAGE, DOCKERFILE | {"index.php": "<?php new PDO($dsn);"}, "index.php"),

@@ -64,6 +64,7 @@ def find_driver_doubt(software: AppSoftware) -> str:
         requirements = list(_read_requirements(software))
         installed = {*_list_packages(software), *map(requirement_name, requirements)}
         mentioned = {*_read_json_packages(software, "devDependencies", "optionalDependencies", "require")}
+        mentioned.update(package["name"] for package in _read_locked_packages(software))
         installed.update(_read_json_packages(software, "dependencies"))
         psycopg_doubt = _find_psycopg_doubt(software, requirements, installed)
     except (ValueError, LookupError, AttributeError, TypeError):
@@ -139,7 +140,12 @@ def _list_psycopg_limits(software: AppSoftware, lines: list[str]) -> Iterator[Ve
                 yield Version(f"{clause.version.rpartition('.')[0]}.99")
             elif clause.operator in ("==", "===", "<", "<="):
                 yield Version(clause.version.replace("*", "99"))
+    locked = _read_locked_packages(software)
+    yield from (Version(package["version"]) for package in locked if package["name"] == "psycopg")
+
+
+def _read_locked_packages(software: AppSoftware) -> Iterator[dict[str, str]]:
+    """Yield the entries of Python's lock files, which name indirect dependencies too. Raises ValueError."""
     for name in software.own_files:
         if re.fullmatch(r"(.*/)?(uv|poetry|pdm)\.lock", name):
-            locked = tomllib.loads(software.tree.read(name)).get("package", ())
-            yield from (Version(package["version"]) for package in locked if package["name"] == "psycopg")
+            yield from tomllib.loads(software.tree.read(name)).get("package", ())

@@ -102,6 +102,9 @@ def _check_pooled_driver(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Probl
         return
     if options.package or (options.image and not options.has_dockerfile):
         doubt = "its code is not in a source folder"
+    elif not tree.names:
+        # This computer lacks the folder of a release that is live already.
+        return
     else:
         software = AppSoftware(tree, options.packages, options.requirements, options.image, bool(options.php))
         doubt = find_driver_doubt(software)
