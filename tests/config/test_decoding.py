@@ -10,6 +10,8 @@ from holdfast.config.errors import SpecError
 from holdfast.config.load import cluster_text, load
 from holdfast.config.sources.named_paths import read_named_file
 from holdfast.config.sources.project_folder import ProjectFolder
+from holdfast.config.validation.refusals import refuse_unsafe_applications
+from holdfast.core.design.design import make_design
 from holdfast.core.errors import RunError
 from holdfast.core.opening import is_lab_copy
 from holdfast.features.init.planning.reading import format_answers_file, read_answers
@@ -82,8 +84,10 @@ def test_a_password_in_an_unknown_encoding_is_refused(tmp_path: Path) -> None:
     (tmp_path / "smtp").write_text("hunter2ä", "cp1252")
     mail = "mail: {server: smtp.example.org, sender: me@example.org, user: me, password: smtp}\n"
     (tmp_path / "cluster.yaml").write_text(CLUSTER + mail)
+    # A running cluster can still be inspected and restored.
+    design = make_design(load(tmp_path / "cluster.yaml"))
     with pytest.raises(SpecError, match=r"yaml:7:\d+: mail.password: .* is not UTF-8 text; save it as UTF-8$"):
-        load(tmp_path / "cluster.yaml")
+        refuse_unsafe_applications(tmp_path / "cluster.yaml", design)
 
 
 @pytest.mark.parametrize(

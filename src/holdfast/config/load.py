@@ -17,7 +17,7 @@ from typing import Any, cast
 from zoneinfo import available_timezones
 
 from holdfast.common.finding import Finding
-from holdfast.config.decoding import decode, decode_text
+from holdfast.config.decoding import ENCODING_HINT, decode, decode_text
 from holdfast.config.errors import LocatedError, SourceError, SpecError, closest_match, describe_os_error
 from holdfast.config.explain import Setting, list_settings
 from holdfast.config.fields import quote_input
@@ -28,6 +28,7 @@ from holdfast.config.sources.named_paths import (
     locate_file,
     locate_folder,
     locate_login_key,
+    read_exact_text,
     read_named_file,
     read_small_file,
 )
@@ -219,6 +220,13 @@ def _check_named_files(path: Path, spec: Spec, components: Components = None) ->
             folder = source_folder(path, source)
             exclude = ApplicationOptions.of(spec.layers[source.name]).exclude
             yield from source_folder_findings(source, folder, path.resolve(), exclude)
+
+
+def check_encodings(path: Path, spec: Spec, components: Components = None) -> list[Problem]:
+    """Return the problems of the named files whose text would reach the servers altered."""
+    read = partial(read_exact_text, _folder_around(path))
+    found = check_user_files(spec, _engines(components), read, datetime.now(UTC))
+    return [each for each in found if isinstance(each, Problem) and each.hint == ENCODING_HINT]
 
 
 def _check_application_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem]:

@@ -65,6 +65,7 @@ class Cluster:
     - ``render_local_values``: returns the texts that are rendered on this computer and then filled into the design's
       files: the console's diagram and its runbook.
     - ``connect_former_host``: connects to a host that is no longer in the cluster file.
+    - ``is_in_repair``: whether servers were lost. A plan then does not wait for a line that accepts a risk.
     """
 
     file: Path
@@ -76,6 +77,7 @@ class Cluster:
     excluded_hosts: frozenset[str] = frozenset()
     render_local_values: Callable[[], Mapping[str, str]] = dict
     connect_former_host: ConnectFormerHost | None = None
+    is_in_repair: bool = False
 
     async def plan(self) -> Plan:
         """Return the changes that bring the servers to the design, without changing anything.
@@ -277,7 +279,8 @@ class Cluster:
         self._refuse_incompatible_hosts(host_states)
         copies.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
         refuse_unknown_references(self.file, self.design)
-        refuse_unsafe_applications(self.file, self.design)
+        if not self.is_in_repair:
+            refuse_unsafe_applications(self.file, self.design)
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         transition = self._transition()
         if plan.pauses:

@@ -73,9 +73,14 @@ def read_named_file(folder: Path, name: Path | str) -> str:
 
 
 def read_small_text(path: Path) -> str:
-    """Return `read_small_file` as text. Raises SourceError for an unknown encoding, which would alter a password."""
+    """Return `read_small_file` as text. Only `check` and plans refuse an unknown encoding, so that repairs work."""
+    return decode(read_small_file(path), "replace")
+
+
+def read_exact_text(folder: Path, name: str) -> str:
+    """Like `read_named_file`, but raise SourceError for an unknown encoding, which would alter a password."""
     try:
-        return decode(read_small_file(path))
+        return decode(read_small_file(locate_file(folder, name)))
     except UnicodeDecodeError:
         raise SourceError("is not UTF-8 text", ENCODING_HINT) from None
 

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.config.errors import SourceError, SpecError
-from holdfast.config.load import cluster_text, folder_of, tree_of
+from holdfast.config.load import check_encodings, cluster_text, folder_of, tree_of
 from holdfast.config.parse import locate_problems
 from holdfast.config.sources.project_folder import LINK_MODE, ProjectFolder, read_head
 from holdfast.config.sources.tree import Tree
@@ -36,6 +36,7 @@ def refuse_unsafe_applications(file: Path, design: Design) -> None:
         for member, context in design.contexts.items()
         for problem in design.components[member.component].rules.refusals(context.spec, context.layer)
     )
+    problems += check_encodings(file, spec, design.registry)
     if problems:
         raise SpecError(locate_problems(cluster_text(file), str(file), problems))
 

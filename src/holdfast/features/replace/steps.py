@@ -1,6 +1,7 @@
 """Replace dead servers with empty ones, or rebuild one member's data."""
 
 import asyncio
+from dataclasses import replace
 
 from holdfast.cli.terminal import confirm, say
 from holdfast.core.apply.steps import apply_plan, show_and_perform
@@ -43,6 +44,7 @@ def replace_hosts(
         # An intruder on the old server may have read or changed the private key of the public certificate. A new
         # "generation" in the vault makes the edge hosts replace that key.
         cluster.vault.start_generation()
+    cluster = replace(cluster, is_in_repair=True)
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
     apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command, skip_preflight=skip_preflight)

@@ -46,7 +46,7 @@ def continue_from_survivor(
     if len(layout.hosts) > 1:
         _confirm_and_give_up(cluster, layout, survivor, yes, known_off)
     with on_interrupt(f"run holdfast {command} again to continue"):
-        cluster = open_cluster(file, timeout_s)
+        cluster = replace(open_cluster(file, timeout_s), is_in_repair=True)
         if len(layout.hosts) > 1:
             asyncio.run(detach(cluster, layout))
         say(f"planning the start of {survivor} as a cluster of one server")
