@@ -4,11 +4,11 @@ import json
 from dataclasses import replace
 
 import pytest
+from ruamel.yaml import YAML
 
 from holdfast.config.errors import SpecError
 from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.storage import repositories
-from holdfast.config.yaml_editor import yaml_editor
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File
 from holdfast.core.design.design import find_new_defaults
@@ -136,13 +136,13 @@ def test_the_line_that_a_new_default_names_keeps_the_old_behaviour():
     new_defaults = find_new_defaults(build_design(SHORTEST))
     assert len(new_defaults) >= 4
     for new_default in (each for each in new_defaults if each.old_line):
-        document = yaml_editor().load(SHORTEST)
+        document = YAML(typ="safe").load(SHORTEST)
         path, _, value = new_default.old_line.partition(": ")
         *sections, key = path.split(".")
         section = document
         for name in sections:
             section = section.setdefault(name, {})
-        section[key] = yaml_editor().load(value)
+        section[key] = YAML(typ="safe").load(value)
         assert set(new_defaults) - set(find_new_defaults(build_design(json.dumps(document)))) == {new_default}
 
 
