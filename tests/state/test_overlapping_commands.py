@@ -80,6 +80,8 @@ READERS = {
         "app db",
         "app maintenance",
         "app purge",
+        "staging open",
+        "staging shut",
         "staging update",
         "staging run",
         "host exec",
