@@ -3,10 +3,10 @@
 The rules follow from the bindings. A binding connects a member (one component on one host) to a service that it uses.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from holdfast.config.spec import Spec
-from holdfast.core.contract.context import Binding
+from holdfast.core.contract.context import Binding, Declaration
 from holdfast.core.contract.egress import AllowedPorts, EgressRules, UnauthenticatedPort, UntrustedUser
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.member import Member
@@ -19,7 +19,11 @@ def egress_rules(
     spec: Spec, host: str, declarations: Declarations, host_bindings: Sequence[Binding[Terms]]
 ) -> EgressRules:
     """Return the rules for outgoing connections on one host, whose members have ``host_bindings``."""
-    ports = {port for declaration in declarations.values() for port in declaration.listening_ports}
+    listeners: dict[int, list[Member]] = {}
+    for member, declaration in declarations.items():
+        for port in declaration.listening_ports:
+            listeners.setdefault(port, []).append(member)
+    ports = set(listeners)
     public_ports = {
         offer.port for declaration in declarations.values() for offer in declaration.offers if offer.public
     }
@@ -28,7 +32,7 @@ def egress_rules(
     # to the user whose data it carries, so blocking that port would block all traffic of the user.
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
     allowed_by_user = {
-        untrusted_user.user.name: _allowed_ports(spec, member, untrusted_user, declarations, host_bindings)
+        untrusted_user.user.name: _allowed_ports(spec, member, untrusted_user, declaration, listeners, host_bindings)
         for member, declaration in declarations.items()
         if member.host == host
         for untrusted_user in declaration.untrusted_users
@@ -45,7 +49,8 @@ def _allowed_ports(
     spec: Spec,
     member: Member,
     untrusted_user: UntrustedUser,
-    declarations: Declarations,
+    declaration: Declaration,
+    listeners: Mapping[int, Sequence[Member]],
     bindings: Sequence[Binding[Terms]],
 ) -> AllowedPorts:
     used_bindings = [
@@ -59,12 +64,12 @@ def _allowed_ports(
         for port in binding.offer.ports
     }
     endpoints |= {(LOOPBACK, port) for port in untrusted_user.local_ports}
-    own_ports = declarations[member].listening_ports if untrusted_user.allowed_kinds else frozenset[int]()
+    own_ports = declaration.listening_ports if untrusted_user.allowed_kinds else frozenset[int]()
     foreign_endpoints = {
         (spec.host(other.host).address, port)
-        for other, declaration in declarations.items()
+        for port in own_ports
+        for other in listeners[port]
         if other.component != member.component
-        for port in own_ports & declaration.listening_ports
     }
     return AllowedPorts(
         untrusted_user,
