@@ -137,7 +137,7 @@ def ask(*lines: str, body: str = "") -> str:
 def get(path: str, *headers: str) -> str:
     """Return status and release of what an ordinary visitor gets."""
     head, _, text = ask(f"GET {path} HTTP/1.1", "Host: shop.example", *headers).partition("\r\n\r\n")
-    return " ".join((head.split()[1], *text.split()[:1]))
+    return f"{head.split()[1]} {text.split()[0]}"
 
 
 def poisoned() -> list[str]:
