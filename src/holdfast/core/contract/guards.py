@@ -29,13 +29,14 @@ def list_guards(spec: Spec, private_path: str) -> tuple[Guard, ...]:
 
 def _read_rules(rules: Mapping[str, object], has_any_name: bool) -> Iterator[Guard]:
     """Yield a guard for each rule of one option."""
-    openings = [_split_place(text) for text in sorted(rules) if is_opening(rules[text])]
-    for domain, path in (_split_place(text) for text in sorted(rules) if not is_opening(rules[text])):
+    openings = [split_place(text) for text in sorted(rules) if is_opening(rules[text])]
+    for domain, path in (split_place(text) for text in sorted(rules) if not is_opening(rules[text])):
         # A path is closed under every name, and so is an application that answers to any.
         closed_domain = "" if path or has_any_name else domain.removeprefix("www.")
         yield ((closed_domain, path), *(opening for opening in openings if opening[1].startswith(f"{path}/")))
 
 
-def _split_place(text: str) -> tuple[str, str]:
+def split_place(text: str) -> tuple[str, str]:
+    """Return the domain of a rule's key in lower case, or "", and its path without a slash at the end."""
     domain, _, path = text.partition("/")
     return domain.lower(), f"/{path}".removesuffix("*").rstrip("/")

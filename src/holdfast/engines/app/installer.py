@@ -9,7 +9,7 @@ from e2b_dockerfile_utils import parse_dockerfile_ast
 from holdfast.common.domains import covers
 from holdfast.config.sources.tree import Tree
 from holdfast.config.spec import Layer, Problem, Spec
-from holdfast.core.contract.guards import OPENING_VALUES, is_opening
+from holdfast.core.contract.guards import OPENING_VALUES, is_opening, split_place
 from holdfast.engines.app.spec import AppOptions
 
 # These images start no product, but serve the files that a Dockerfile adds.
@@ -85,8 +85,8 @@ def _closes(rules: Mapping[str, object], domain: str, path: str) -> bool:
     """Return whether the rules of one option close a path, and open nothing below it: the installer may be there."""
     covering, folder = [], f"{path.lower()}/"
     for place, value in rules.items():
-        rule_domain, _, rest = place.lower().partition("/")
-        rule_folder = f"/{rest}".removesuffix("*").rstrip("/") + "/"
+        rule_domain, rule_path = split_place(place.lower())
+        rule_folder = f"{rule_path}/"
         bare_domain = rule_domain.removeprefix("www.")
         # An application without domains is closed under all names by a rule for any of them.
         if rule_domain and domain and not covers((bare_domain, f"www.{bare_domain}"), domain):

@@ -8,6 +8,7 @@ from urllib.parse import unquote_to_bytes
 from pydantic import AfterValidator, Field
 
 from holdfast.config.fields import FieldError, Network, Section, Text, check_app_domain, matching, quote_input
+from holdfast.core.contract.guards import split_place
 
 _PATH = r"(/(?!\.\.?(/|$))([\w.~!$&'()+,=:@-]|%[0-9A-Fa-f]{2})+)*(/|/\*)?"
 # nginx reads no word of more than 4096 characters. This leaves room for what templates add.
@@ -38,8 +39,7 @@ class Place:
     @classmethod
     def parse(cls, text: str) -> Self:
         """Split a place as the cluster file has it."""
-        domain, slash, path = text.partition("/")
-        return cls(domain.lower(), f"/{path}".removesuffix("*").rstrip("/"), not slash or path.endswith("*"))
+        return cls(*split_place(text), is_tree="/" not in text or text.endswith("*"))
 
     @property
     def rank(self) -> tuple[int, bool, bool]:
