@@ -149,7 +149,7 @@ def ask(port: int, *paths: str, key: str = USER) -> list[tuple[int, str]]:
     responses = []
     with closing(HTTPSConnection("127.0.0.1", port, timeout=30, context=tls)) as connection:
         for path in paths:
-            connection.request("PUT", path, b"x" * 1_000_000, {"authorization": f"AWS4 Credential={key}/today"})
+            connection.request("PUT", path, b"x" * 20_000_000, {"authorization": f"AWS4 Credential={key}/today"})
             response = connection.getresponse()
             response.read()
             responses.append((response.status, response.reason))

@@ -61,7 +61,7 @@ async def _relay_connection(storage: Storage, reader: asyncio.StreamReader, writ
             except OSError as error:
                 # pgBackRest shows the reason. It retries after 502, which would not help with a wrong certificate.
                 status = 400 if isinstance(error, ssl.SSLCertVerificationError) else 502
-                writer.write(f"HTTP/1.1 {status} {storage.hostname}: {error}\r\nconnection: close\r\n\r\n".encode())
+                await _refuse(reader, writer, f"{status} {storage.hostname}: {error}")
                 return
         with closing(storage_writer):
             storage_writer.write(first_headers)
@@ -71,6 +71,13 @@ async def _relay_connection(storage: Storage, reader: asyncio.StreamReader, writ
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in tasks:
                 task.cancel()
+
+
+async def _refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, status: str) -> None:
+    writer.write(f"HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n".encode())
+    # A client that is still sending its body would see a broken connection instead of the reason.
+    while await reader.read(CHUNK_BYTES):
+        pass
 
 
 async def _connect(storage: Storage) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
