@@ -24,6 +24,8 @@ RESERVED_HEADERS = (
 )
 # The cookie that names a visitor's server is this prefix followed by the application's name.
 STICKY_COOKIE = "holdfast-server-"
+# The balancer's signed cookie, which gives a visitor priority under overload.
+PASS_COOKIE = "holdfast_pass"  # noqa: S105
 
 
 def look_alikes(name: str) -> list[str]:

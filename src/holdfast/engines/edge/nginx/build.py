@@ -42,7 +42,7 @@ from holdfast.core.contract.thresholds import (
     DISK_NEARLY_FULL_PERCENT,
     UPLOADS_REFUSED_PERCENT,
 )
-from holdfast.engines.edge.headers import REMOVED_HEADERS, RESERVED_HEADERS, STICKY_COOKIE, look_alikes
+from holdfast.engines.edge.headers import PASS_COOKIE, REMOVED_HEADERS, RESERVED_HEADERS, STICKY_COOKIE, look_alikes
 from holdfast.engines.edge.nginx import access, listeners, rules
 from holdfast.engines.edge.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.engines.edge.nginx.relay import PURPOSE, relay_of, with_relay
@@ -313,6 +313,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "removed_headers": (*REMOVED_HEADERS, *chain(*map(look_alikes, RESERVED_HEADERS))),
         "modes_dir": local_balancer.offer.terms.modes_dir,
         "sticky_cookie": STICKY_COOKIE,
+        "pass_cookie": PASS_COOKIE,
         "page_caches": page_lifetimes_s,
         # Only nginx may connect to this port, on any loopback address.
         "page_fetcher": f"127.0.0.2:{OTHER_BALANCERS_PORT}",
