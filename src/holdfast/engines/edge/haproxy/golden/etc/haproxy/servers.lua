@@ -168,7 +168,7 @@ local function update_servers()
   -- Only if another server can take the requests. Repeated, because shut_sess misses sessions that are just opening.
   for _, entry in ipairs(busy) do
     local host = hosts[entry.host]
-    if in_use[entry.application] and (host.is_silent or host.unwell:find(" " .. entry.application .. ":hangs", 1, true)) then
+    if in_use[entry.application] and (host.is_silent or host.unwell:find(" " .. entry.application .. ":hangs", 1, true) and not file_exists(MARKS .. entry.name)) then -- A drained one that stops refuses checks.
       entry.server:shut_sess()
     end
   end
