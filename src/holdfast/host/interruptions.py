@@ -7,12 +7,13 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.core.contract.hooks.running_work import SHOWN_FOR_S
 from holdfast.host import collectors, files
 
 # Has a folder for each application, with the newest note about each subject.
 FOLDER = Path("/var/lib/holdfast/interrupted")
-# A patch on Friday night must still be reported on Monday.
-SHOWN_FOR_S = 3 * 86400
+# Ends the subject of a note that only commands show. Every restart closes idle WebSockets, which is worth no alert.
+IDLE_SUFFIX = ".idle"
 
 
 def record(application: str, subject: str, text: str) -> None:
@@ -42,6 +43,6 @@ def collect(application: str) -> collectors.Data:
     notes = [
         {"subject": Path(path).name, "text": collectors.read_text(path), "time": written_s}
         for path, written_s in collectors.read_mtimes(f"{FOLDER}/{application}/[!.]*").items()
-        if time.time() - written_s < SHOWN_FOR_S
+        if time.time() - written_s < SHOWN_FOR_S and not path.endswith(IDLE_SUFFIX)
     ]
     return {"notes": notes}

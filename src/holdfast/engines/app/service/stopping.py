@@ -20,14 +20,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.common.text import counted
 from holdfast.host import commands, interruptions
 from holdfast.host.waiting import polls
 
-# After SIGTERM, a connection on which the server has sent nothing for this long counts as an idle WebSocket or event
-# stream. Many servers wait for those to end.
+# A connection on which the server has answered, and then sent nothing for this long, counts as an idle WebSocket or
+# event stream. Many servers would wait for those to end.
 IDLE_STREAM_S = 10
-# A response is complete when the server has sent nothing more for this long.
-RESPONSE_PAUSE_MS = 500
+# A request that begins during the wait is waited for once it has lasted this long. There may always be a shorter one.
+LONG_REQUEST_S = 2.0
 SS_TIMEOUT_S = 20.0
 # The limit while a shared folder is gone: no work can finish, and the folder is mounted again only after the stop.
 WITHOUT_FOLDER_S = 10
@@ -39,12 +40,26 @@ ADVICE = "`stop_within` allows more time"
 
 
 class Connection(NamedTuple):
-    """A TCP connection, with the names of `ss`: ``lastsnd`` and ``lastrcv`` are in milliseconds before now."""
+    """A TCP connection, with the names of `ss`: ``lastsnd`` and ``lastrcv`` are in milliseconds before now.
+
+    ``notsent`` is the number of bytes that wait for a slow client.
+    """
 
     bytes_sent: int
     bytes_received: int
     lastsnd: int
     lastrcv: int
+    notsent: int
+
+    @property
+    def awaits_answer(self) -> bool:
+        """Whether the client was the last to send. That is also true of some WebSockets."""
+        return bool(self.bytes_received) and (self.lastrcv < self.lastsnd or not self.bytes_sent)
+
+    @property
+    def is_sending(self) -> bool:
+        """Whether the server may be in the middle of a response."""
+        return bool(self.notsent or (self.bytes_sent and self.lastsnd <= IDLE_STREAM_S * 1000))
 
 
 def read_connections(port: str) -> dict[str, Connection]:
@@ -59,39 +74,43 @@ def read_connections(port: str) -> dict[str, Connection]:
 
 
 def wait_for_requests(port: str, limit_s: int) -> int:
-    """Wait until the requests that are in flight have been answered. Returns how many have not, at the limit.
+    """Wait until the requests that are in flight have ended. Returns how many have not, at the limit.
 
-    Many servers exit at once on SIGTERM. A request is in flight if the client was the last to send. That is also true
-    of some WebSockets, until the server's next message.
+    Many servers exit at once on SIGTERM. The edge closes its connection at the end of each response. Other clients
+    keep theirs, and show by their next request, or by silence, that the response is complete.
     """
-    pending = {
-        client: first
-        for client, first in read_connections(port).items()
-        if first.bytes_received and first.lastrcv < limit_s * 1000
-        if first.lastrcv < first.lastsnd or not first.bytes_sent
-    }
-    for _ in polls(limit_s, 0.2):
-        current = read_connections(port) if pending else {}
-        pending = {
-            client: first
-            for client, first in pending.items()
-            if client in current and not _is_answered(first, current[client])
-        }
-        if not pending:
+    # By client: the connection when it was first seen with an answer, and from when on it is waited for.
+    watched: dict[str, tuple[Connection, float]] = {}
+    completed: set[str] = set()
+    pending_count = 0
+    for elapsed_s in polls(limit_s, 0.2):
+        connections, pending_count = read_connections(port), 0
+        watched = {client: entry for client, entry in watched.items() if client in connections}
+        completed &= connections.keys()
+        for client, current in connections.items():
+            first, from_s = watched.setdefault(client, (current, elapsed_s + LONG_REQUEST_S if elapsed_s else 0.0))
+            if not first.bytes_sent:
+                # The request may still be arriving.
+                watched[client] = (current, from_s)
+            elif current.bytes_sent > first.bytes_sent and current.bytes_received > first.bytes_received:
+                completed.add(client)
+            is_unanswered = current.awaits_answer and (not current.bytes_sent or first.lastrcv < limit_s * 1000)
+            if (is_unanswered or current.is_sending) and client not in completed and from_s <= elapsed_s:
+                pending_count += 1
+        if not pending_count:
             break
-    return len(pending)
+    return pending_count
 
 
-def _is_answered(first: Connection, current: Connection) -> bool:
-    has_next_request = current.bytes_received > first.bytes_received
-    return current.bytes_sent > first.bytes_sent and (has_next_request or current.lastsnd > RESPONSE_PAUSE_MS)
+def list_idle_streams(port: str) -> list[str]:
+    """Return the clients of the connections that have been idle for `IDLE_STREAM_S`."""
+    return [client for client, each in read_connections(port).items() if each.bytes_sent and not each.is_sending]
 
 
 def close_idle_streams(port: str) -> None:
     """Reset the connections that have been idle for `IDLE_STREAM_S`."""
-    for client, connection in read_connections(port).items():
-        if connection.bytes_sent and connection.lastsnd > IDLE_STREAM_S * 1000:
-            commands.run(("ss", "--kill", "--tcp", f"src :{port}", "dst", client), SS_TIMEOUT_S)
+    for client in list_idle_streams(port):
+        commands.run(("ss", "--kill", "--tcp", f"src :{port}", "dst", client), SS_TIMEOUT_S)
 
 
 def find_top_processes(cgroup: Path) -> dict[int, str]:
@@ -171,10 +190,14 @@ def main(verb: str, application: str, limit: str = "0", port: str = "0", *mount_
         interruptions.record(application, unit, text)
     elif verb == "requests":
         if main_pid and (count := wait_for_requests(port, limit_s)):
-            text = f"{unit} was stopped with {count} unanswered request(s), after waiting {limit_s} s; {ADVICE}"
-            interruptions.record(application, f"{unit}.requests", text)
-    elif text := stop_program(cgroup, main_pid, limit_s, port, verb == "container"):
-        interruptions.record(application, unit, text)
+            text = f"{counted(count, 'request')} outlasted {limit_s} s, and whatever {unit} cannot finish now is cut"
+            interruptions.record(application, f"{unit}.requests", f"{text}; {ADVICE}")
+    else:
+        if main_pid and port != "0" and (clients := list_idle_streams(port)):
+            text = f"{unit} closes {counted(len(clients), 'connection')}, silent for over {IDLE_STREAM_S} s"
+            interruptions.record(application, f"{unit}{interruptions.IDLE_SUFFIX}", text)
+        if text := stop_program(cgroup, main_pid, limit_s, port, verb == "container"):
+            interruptions.record(application, unit, text)
 
 
 if __name__ == "__main__":
