@@ -200,3 +200,15 @@ def test_a_restore_says_which_releases_went_live_after_that_moment(
     words = describe_release_match("app", AT, datetime(2026, 12, 24, hour, 30, tzinfo=UTC), line, keep)
     assert told in words
     assert ("went live after that moment" in words) == (hour < 12)
+
+
+def test_each_version_of_a_package_is_migrated_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    settings = replace(SETTINGS, history_file=str(tmp_path / ".released"), package="wiki")
+    records.write(tmp_path / "settings", settings)
+    installed, migrated = [], []
+    monkeypatch.setattr(before_release, "read_installed_version", lambda _: installed[-1])
+    monkeypatch.setattr(before_release, "run_once", lambda *_: migrated.append(installed[-1]) or (0, 0))
+    for version in ("1:1.0-1", "1:1.0-1", "1:1.0-1+deb13u1", "1:1.0-1"):
+        installed.append(version)
+        before_release.main(str(tmp_path / "settings"), "run", RELEASE, "/", "migrate")
+    assert migrated == ["1:1.0-1", "1:1.0-1+deb13u1"]

@@ -12,11 +12,13 @@ from pathlib import Path
 import pytest
 
 from holdfast.config.load import load
+from holdfast.core.apply.converge import find_pending_once_parts
 from holdfast.core.contract.hooks.logs import LogQuery
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.parts import Certificate, Once, Unit, fill_values
+from holdfast.core.contract.parts import Certificate, Effect, Once, Unit, fill_values, key_of
 from holdfast.core.contract.probes import Output
 from holdfast.core.design.design import Design, make_design
+from holdfast.core.plan.plan import Change
 from holdfast.core.status.journals import FIELDS, search_journal
 from holdfast.core.status.log_excerpts import JournalLine, failure_line
 from holdfast.engines.database.mariadb.service import relay as mariadb
@@ -64,6 +66,15 @@ def test_a_package_is_prepared_with_its_settings_once_for_each_command() -> None
 
     assert (once("up").argv[-2:], once("up").required_files) == (("/var/lib/app", "up"), ("/etc/my-wiki/a",))
     assert once("up").unless != once("further").unless
+
+
+def test_each_host_asks_the_database_about_its_own_version_of_a_package() -> None:
+    made = design(TEXT.replace("wiki, hosts", "wiki, before_release: up, hosts"))
+    first, *_, last = members = made.members_of("app")
+    (once,) = (each for each in made.parts[last] if isinstance(each, Once))
+    changes = {last: [Change(last, key_of(once), "~", Effect.NONE, description="")]}
+    assert find_pending_once_parts(made, members, changes) == {last: [once]}
+    assert f"ConditionPathExists=!{once.pending_file}\n" in file(made, first.name, "/etc/systemd/system/app.service")
 
 
 def test_units_and_commands_see_the_same_writable_folders() -> None:

@@ -17,7 +17,7 @@ from holdfast.core.contract.parts import File, Unit
 from holdfast.core.contract.probes import Output, State
 from holdfast.core.design.design import Design
 from holdfast.engines.app.readings import read_interruptions, read_single_workers, read_worker_states
-from holdfast.engines.app.service import calendars, jobs, single
+from holdfast.engines.app.service import calendars, guard_base, jobs, single
 from holdfast.engines.app.service.guard_base import GuardSettings, Job, systemctl
 from holdfast.engines.app.service.instance import LockPolicy
 from holdfast.engines.app.service.jobs import first_due, start_record
@@ -218,3 +218,37 @@ def test_status_shows_the_notes_that_no_command_has_shown(monkeypatch, tmp_path)
         "WORK_KILLED": "patched text",
         "JOB_OVERRAN": "job.overran text",
     }
+
+
+@pytest.mark.parametrize("marker", ["leaving", "app"])
+def test_a_job_that_falls_due_before_a_restart_is_held_back_and_runs_once(monkeypatch, tmp_path, marker):
+    monkeypatch.setattr(guard_base, "HOST_LEAVING_FILE", tmp_path / "leaving")
+    monkeypatch.setattr(guard_base, "RESTARTING_FOLDER", tmp_path)
+    started = []
+
+    def polls(*_):
+        (tmp_path / marker).touch()
+        yield from range(2)
+        assert not started
+        (tmp_path / marker).unlink()
+        yield from range(2)
+
+    monkeypatch.setattr(jobs, "polls", polls)
+    monkeypatch.setattr(
+        jobs, "LockStore", lambda _: SimpleNamespace(read=lambda _: '{"due": "2020-01-01T00:00:00Z"}')
+    )
+    monkeypatch.setattr(jobs, "start_job", lambda job: not started.append(job.unit))
+    jobs.run_scheduler(GuardSettings("app", "a", "", [], "t", [], {"bill": Job("yearly UTC", "j.service", 60)}))
+    assert started == ["j.service"]
+
+
+def test_an_operator_who_was_cut_off_does_not_hold_jobs_back_for_ever(monkeypatch, tmp_path):
+    monkeypatch.setattr(guard_base, "RESTARTING_FOLDER", tmp_path)
+    (tmp_path / "app").touch()
+    os.utime(tmp_path / "app", (0, time.time() - 301))
+    assert not guard_base.is_about_to_restart(GuardSettings("app", "a", "", [], "t", [], {}))
+
+
+def test_a_host_that_is_about_to_restart_leaves_a_free_lock_to_the_others():
+    policy = LockPolicy(SimpleNamespace(read=lambda name: "" if name == "host" else "{}"))
+    assert (policy.may_take(is_about_to_restart=True), policy.may_take()) == (False, True)

@@ -14,7 +14,7 @@ from holdfast.common.grouping import group_by_key
 from holdfast.core.apply import gate
 from holdfast.core.apply.acting import act, act_on_hosts, install_program, run_concurrently
 from holdfast.core.apply.applications import apply_separately, find_separate_components, select_followers
-from holdfast.core.apply.drain import drained, undrain_members
+from holdfast.core.apply.drain import drained, find_dependent_clients, undrain_members
 from holdfast.core.apply.gate import (
     count_standbys,
     is_leader,
@@ -22,8 +22,8 @@ from holdfast.core.apply.gate import (
     observe_members,
     wait_for,
     wait_for_standbys,
-    wait_until_idle,
 )
+from holdfast.core.apply.idle import kept_idle
 from holdfast.core.apply.key_pairs import ensure_key_pairs
 from holdfast.core.context import RunContext
 from holdfast.core.contract.member import Member
@@ -259,15 +259,18 @@ def find_pending_once_parts(
     """Return the `Once` parts that still have to run, each assigned to the first member that needs it.
 
     A `Once` part is a command that runs on only one host. It counts as done if any member no longer needs it.
+    A part without `Once.mark` is assigned to every member that needs it.
     """
     changed = {(member, change.key) for member in changes for change in changes[member]}
     parts = [(member, part) for member in sorted(members) for part in design.parts[member] if isinstance(part, Once)]
-    completed = {(member.component, key_of(part)) for member, part in parts if (member, key_of(part)) not in changed}
-    pending = group_by_key(
-        (member, part) for member, part in parts if (member.component, key_of(part)) not in completed
-    )
-    candidates = group_by_key((member.component, member) for member in pending)
-    return {first_member: pending[first_member] for first_member, *_ in candidates.values()}
+    covered = {(member.component, key_of(part)) for member, part in parts if (member, key_of(part)) not in changed}
+    pending: dict[Member, list[Once]] = {}
+    for member, part in parts:
+        is_covered = part.mark and (member.component, key_of(part)) in covered
+        if (member, key_of(part)) in changed and not is_covered:
+            pending.setdefault(member, []).append(part)
+            covered.add((member.component, key_of(part)))
+    return pending
 
 
 async def _run_once_parts(
@@ -352,7 +355,9 @@ async def _change_together(
     # A step may affect all members, so steps run only after every host has accepted its files.
     steps = {member: [part for part in parts[member] if _is_step_after_files(part)] for member in members}
     other_parts = {member: [part for part in parts[member] if not _is_step_after_files(part)] for member in members}
-    await act_on_hosts(ctx, other_parts, find_units_to_restart(changes))
+    # An application whose web server is down may still run jobs.
+    async with kept_idle(ctx, (member for member in members if _interrupts(changes[member]))):
+        await act_on_hosts(ctx, other_parts, find_units_to_restart(changes))
     await act_on_hosts(ctx, steps)
     # These were down, so they needed no drain. But their clients must learn that they have changed.
     await undrain_members(ctx, (member for member in members if _interrupts(changes[member])))
@@ -363,7 +368,13 @@ def _is_step_after_files(part: Part) -> bool:
 
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
-    await wait_until_idle(ctx, member)
+    # An application restarts with its pooler and with its shared folders.
+    async with kept_idle(ctx, (member, *find_dependent_clients(ctx.design, member))):
+        await _change_idle_member(ctx, member, changes)
+    await ctx.trial.in_use(ctx, member)
+
+
+async def _change_idle_member(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
     await ctx.trial.before_change(ctx, member)
     ctx.report(f"changing {member.name}")
     standby_count = await count_standbys(ctx, member.component)
@@ -382,7 +393,6 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
             await wait_for(ctx, (member,), gate.recovering_members)
         await ctx.trial.before_use(ctx, member)
     await wait_for_standbys(ctx, member.component, standby_count)
-    await ctx.trial.in_use(ctx, member)
 
 
 async def restart(ctx: RunContext, component: str) -> None:

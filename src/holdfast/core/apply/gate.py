@@ -199,26 +199,6 @@ async def wait_until_stable(ctx: RunContext, members: Iterable[Member]) -> None:
     await wait_for(ctx, members, lambda readings: tuple(m for m in readings if not is_stable(m, readings[m])))
 
 
-async def wait_until_idle(ctx: RunContext, member: Member) -> None:
-    """Wait until a member's running jobs have finished or timed out, because a restart would interrupt them."""
-    started_s, last_summary = time.monotonic(), ""
-    job_timeouts_s: Mapping[str, float] = {}
-    while True:
-        elapsed_s = time.monotonic() - started_s
-        reading = (await observe_members(ctx, (member,)))[member]
-        # A probe that timed out does not prove that a job has ended, so the jobs that were seen before still count.
-        earlier_timeouts_s = job_timeouts_s if reading.timed_out else {}
-        job_timeouts_s = {**earlier_timeouts_s, **reading.restart_waits_s}
-        running_jobs = {job: timeout_s for job, timeout_s in job_timeouts_s.items() if timeout_s > elapsed_s}
-        if not running_jobs:
-            return
-        summary = f"waiting for {', '.join(running_jobs)} to finish on {member.host}"
-        text = f"{summary}  {elapsed_s:.0f} s / {max(running_jobs.values()):.0f} s"
-        ctx.on_event(Event(text, is_progress=summary == last_summary))
-        last_summary = summary
-        await asyncio.sleep(PAUSE_S)
-
-
 async def count_standbys(ctx: RunContext, component: str) -> int:
     """Return the number of a component's standbys: the replicas that acknowledge its leader's commits."""
     roles = ctx.design.components[component].leading.standby_roles

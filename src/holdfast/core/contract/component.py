@@ -316,6 +316,8 @@ class Component:
     - ``drain(context, server)``: the commands that stop its traffic to the member ``server`` before that member is
       changed, and resume it afterwards; None if it sends no traffic to ``server``.
     - ``drain_host``: the commands to run before and after its own host is patched. Both must be idempotent.
+    - ``guard_unit``: the unit that begins a member's jobs and other work that only one host does; "" if it has none.
+      Stopping it leaves that work to another host. See `hooks/running_work.py`.
     - ``empty_cache``: the command that deletes a member's logins, jobs and cached data after a restore of their
       database; () for none. If the members are ``replicated``, it is run on one of them.
     """
@@ -337,6 +339,7 @@ class Component:
     system: bool = False
     drain: Callable[[Context, Member], Drain | None] | None = None
     drain_host: Callable[[Context], Drain | None] = lambda _context: None
+    guard_unit: Callable[[Context], str] = lambda _context: ""
     empty_cache: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     rules: Rules = Rules()
     leading: Leading = Leading()

@@ -12,6 +12,7 @@ from holdfast.core.contract.egress import EgressRules, UntrustedUser
 from holdfast.core.contract.hooks.inspection import Scope
 from holdfast.core.contract.kinds import Terms
 from holdfast.core.contract.member import Member
+from holdfast.core.contract.parts import Once
 from holdfast.core.contract.probes import Call, Probe
 from holdfast.core.contract.task import Task
 
@@ -251,6 +252,8 @@ class Neighbour:
     - ``application``: the name of the member's layer, if the member is an application.
     - ``make_scope``: returns what a diagnosis examines. It is a function, because few designs need the result.
     - ``traffic``: the call that reads the member's access log, if it is an edge.
+    - ``guard_unit``: as in `Component`.
+    - ``migration``: the command that must run after an update of the member's package.
     """
 
     member: Member
@@ -265,3 +268,5 @@ class Neighbour:
     application: str = ""
     traffic: Call | None = None
     violations: Call | None = None
+    guard_unit: str = ""
+    migration: Once | None = None

@@ -204,9 +204,13 @@ class Once:
     disconnects, and is ended after ``timeout_s``.
 
     - ``unless``: a command that exits with 0 if the host has a record that ``argv`` has already run on some host.
-    - ``mark``: a command that creates such a record on a host that has not run ``argv`` itself.
+    - ``mark``: a command that creates such a record on a host that has not run ``argv`` itself. Without it, one
+      host's record says nothing about another: each runs ``argv`` in turn, which must itself skip what is done.
     - ``required_files``: the paths of files that must be written before ``argv`` runs, although a unit reads them.
       That unit is restarted only later, together with the other changes of its member.
+    - ``package``: the Debian package after whose update ``argv`` must run too, if any.
+    - ``pending_file``: the file that patching creates from before that update until ``argv`` has succeeded. The
+      member's units must not start while it exists.
     """
 
     name: str
@@ -215,6 +219,8 @@ class Once:
     mark: tuple[str, ...]
     timeout_s: float = 3600.0
     required_files: tuple[str, ...] = ()
+    package: str = ""
+    pending_file: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,7 @@ from holdfast.core.contract.parts import (
     Certificate,
     File,
     KeyPair,
+    Once,
     Package,
     Part,
     Secret,
@@ -340,6 +341,8 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
         application=context.layer.name if engine.kind == "app" else "",
         traffic=traffic(context, STATUS_SAMPLE_BYTES) if (traffic := engine.diagnostics.traffic) else None,
         violations=call_of(leading.violations) if leading.violations else None,
+        guard_unit=engine.guard_unit(context),
+        migration=next((part for part in parts if isinstance(part, Once) and part.package), None),
     )
 
 

@@ -13,7 +13,8 @@ from holdfast.common.text import unique
 from holdfast.core.apply import converge, removal
 from holdfast.core.apply.acting import act_on_hosts
 from holdfast.core.apply.drain import drain_member, local_services_drained, undrained_after_failure
-from holdfast.core.apply.gate import members_in_roles, observe_members, unhealthy_members, wait_for, wait_until_idle
+from holdfast.core.apply.gate import members_in_roles, observe_members, unhealthy_members, wait_for
+from holdfast.core.apply.idle import kept_idle
 from holdfast.core.context import RunContext
 from holdfast.core.contract.component import HostCommand
 from holdfast.core.contract.context import bindings_of_kind
@@ -201,9 +202,8 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
         disposable_folders = engine.membership.disposable_folders(ctx.design.contexts[member])
         kept_units = [part.name for part in remaining_parts if isinstance(part, Unit)]
         draining = local_services_drained(ctx, member) if engine.membership.leaves_first else nullcontext()
-        async with undrained_after_failure(ctx, member):
+        async with undrained_after_failure(ctx, member), kept_idle(ctx, (member,)):
             if reading.state is not State.DOWN:
-                await wait_until_idle(ctx, member)
                 await drain_member(ctx, member)
             async with draining:
                 await removal.stop_member(ctx, member, kept_units, disposable_folders)

@@ -341,7 +341,8 @@ def mark_once_part_done(part: Data) -> None:
 
     Such a command, for example a database migration, runs on one host on behalf of all.
     """
-    run_checked(part["mark"])
+    if part["mark"]:
+        run_checked(part["mark"])
     emit_event(event="done", key=part["key"])
 
 

@@ -17,7 +17,7 @@ from holdfast.engines.app.spec import AppOptions, app_data_dir, local_volume_fol
 from holdfast.engines.app.stale_files import delete_stale_files
 from holdfast.engines.app.start_failures import explain_failure, list_sockets_command
 from holdfast.engines.app.weaknesses import outage, weaknesses
-from holdfast.engines.app.workers import switch_over
+from holdfast.engines.app.workers import find_guard_unit, switch_over
 
 component = Component(
     name="app",
@@ -30,6 +30,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    guard_unit=find_guard_unit,
     empty_cache=delete_stale_files,
     leading=Leading(
         roles=(INSTANCE_ROLE,), switchover=switch_over, applies_to=lambda layer: AppOptions.of(layer).single

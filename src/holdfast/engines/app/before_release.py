@@ -27,6 +27,7 @@ from holdfast.engines.app.spec import (
     install_dir,
     local_data_folders,
     program_path,
+    unmigrated_file,
 )
 from holdfast.engines.app.volumes import settings_path
 
@@ -34,12 +35,11 @@ from holdfast.engines.app.volumes import settings_path
 def before_release_package_parts(context: Context) -> Iterator[Part]:
     """Yield the parts that run the ``before_release`` command of an application that is a Debian package.
 
-    Holdfast does not know the package's version, so the command runs again only if the command itself or the
-    package's name changes.
+    A design does not know the package's version, so `service/before_release.py` adds it to the digest.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
-        digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
+        digest = sha256(f"{options.package}\n{options.before_release}\neach version".encode()).hexdigest()
         # This folder holds the record of releases if the database does not keep one.
         yield Directory(install_dir(layer))
         yield from before_release_parts(context, digest, app_data_dir(layer))
@@ -68,6 +68,8 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
         "file": _record_file(context),
         "longest_lock_s": duration_seconds(options.longest_lock),
     }
+    if options.package:
+        settings["package"] = options.package
     if migrations:
         settings |= {"watches_locks": migrations.watches_locks, "replaces_file": migrations.replaces_file}
         # An application may want DATABASE_URL in a form of its own, such as JDBC's.
@@ -89,8 +91,11 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
         f"before release {release_name}",
         (program, settings_file, "run", digest, folder, options.before_release),
         unless=(program, settings_file, "known", digest),
-        mark=(program, settings_file, "mark", digest),
+        # Hosts may have different versions of a package. The database knows for which the command has run.
+        mark=() if options.package and migrations else (program, settings_file, "mark", digest),
         required_files=tuple(settings_path(layer, path) for path in sorted(options.settings)),
+        package=options.package,
+        pending_file=unmigrated_file(layer),
     )
 
 

@@ -240,7 +240,7 @@ class AppOptions(ResourceOptions):
     before_release: ShellCommand = Field(
         default="",
         description="Shell command for database migrations. It runs once per release, before any host switches to "
-        "that release. With `package`, it runs again only if the command or the package's name changes. It must be "
+        "that release. With `package`, it runs once per version, also when patching installs one. It must be "
         "safe to run twice, because it is retried if a lock blocks it.",
     )
     longest_lock: Duration = Field(
@@ -404,6 +404,12 @@ def install_dir(layer: Layer) -> str:
 def current_release(layer: Layer) -> str:
     """Return the path of the link to an application's live release."""
     return f"{install_dir(layer)}/current"
+
+
+def unmigrated_file(layer: Layer) -> str:
+    """Return the `Once.pending_file` of a package with ``before_release``; "" for other applications."""
+    options = AppOptions.of(layer)
+    return f"/var/lib/holdfast/unmigrated/{layer.name}" if options.package and options.before_release else ""
 
 
 def program_path(layer: Layer, name: str) -> str:

@@ -42,6 +42,7 @@ from holdfast.engines.app.spec import (
     local_data_folders,
     port_of,
     program_path,
+    unmigrated_file,
     web_unit,
     working_dir,
 )
@@ -164,6 +165,7 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         sites=context.spec.sites,
         in_charge=IN_CHARGE,
         import_gate=import_gate,
+        unmigrated_file=unmigrated_file(layer),
         application=layer.name,
         stop_program=_STOP_PROGRAM,
         speaks_http=role.is_web_server and options.speaks_http,

@@ -19,7 +19,15 @@ from holdfast.core.contract.task import Task
 from holdfast.core.contract.templates import render
 from holdfast.engines.app.background import JOB_STOP_S, Worker, site_stop_s
 from holdfast.engines.app.instance import instance_parts, instance_settings, move_task
-from holdfast.engines.app.spec import AppOptions, app_name, app_unit, program_path, web_unit, working_dir
+from holdfast.engines.app.spec import (
+    AppOptions,
+    app_name,
+    app_unit,
+    program_path,
+    unmigrated_file,
+    web_unit,
+    working_dir,
+)
 from holdfast.engines.app.units import UnitRole, ports_drop_in, render_app_unit
 
 # How long a restart may take when it has nothing to wait for.
@@ -44,6 +52,11 @@ def _job_units(layer: Layer, name: str) -> tuple[str, str]:
 def guard_unit_name(layer: Layer) -> str:
     """Return the name of the service that decides whether this host runs the single workers and jobs."""
     return f"{app_name(layer)}-single.service"
+
+
+def find_guard_unit(context: Context) -> str:
+    """Return the name of the guard's service; "" if the application needs none."""
+    return guard_unit_name(context.layer) if AppOptions.of(context.layer).needs_dcs else ""
 
 
 def single_target_name(layer: Layer) -> str:
@@ -142,7 +155,13 @@ def _guard_parts(context: Context) -> Iterator[Part]:
         yield render_unit(unit, "scheduler.service.j2", command=command, target=target)
     release = working_dir(layer) if layer.name in context.spec.sources else ""
     yield render_unit(
-        guard_unit, "single.service.j2", release=release, command=command, units=services, is_single=is_single
+        guard_unit,
+        "single.service.j2",
+        release=release,
+        command=command,
+        units=services,
+        is_single=is_single,
+        unmigrated_file=unmigrated_file(layer),
     )
     verify = ("systemd-analyze", "calendar", *(job.at for job in jobs.values())) if jobs else ()
     yield Unit(guard_unit, verify=verify, timeout_s=restart_timeout_s(layer))

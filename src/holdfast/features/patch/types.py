@@ -94,6 +94,7 @@ class Turn:
     - ``standby_counts``: for each component, how many standbys were ready for a failover before the turn.
     - ``unhealthy_applications``: the applications that were already unhealthy on some host. Health gates let
       them be degraded on any host, because a broken worker may move from one host to another.
+    - ``cut_work``: what the drains have said about requests that they could not wait for.
     """
 
     run_id: str = ""
@@ -105,6 +106,7 @@ class Turn:
     ignored_members: tuple[str, ...] = ()
     standby_counts: Mapping[str, int] = field(default_factory=dict)
     unhealthy_applications: tuple[str, ...] = ()
+    cut_work: tuple[str, ...] = ()
 
     @property
     def unfinished(self) -> bool:

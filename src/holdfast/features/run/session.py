@@ -17,7 +17,9 @@ from holdfast.cli.terminal import on_interrupt
 from holdfast.common.text import clean
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.context import Context
+from holdfast.core.contract.hooks.running_work import HOST_LEAVING_FILE
 from holdfast.core.contract.member import Member
+from holdfast.core.errors import RunError
 from holdfast.core.opening import connect_to_first
 from holdfast.features.run.schema import changing_schema
 from holdfast.features.run.terminal import attach, is_interactive
@@ -36,9 +38,11 @@ SYSTEMD_RUN = (
     "--expand-environment=no",
 )
 # The first line of input is a secret variable. It stays out of process lists, and its file goes with the unit.
+# The unit looks for a patch only once it runs, so that the patcher sees every session that has missed it.
 _SESSION_SCRIPT = """
 read -r line
 echo "$line" > "$RUNTIME_DIRECTORY/variables"
+[ ! -e "$1" ] || { echo leaving; exit; }
 echo ready
 while read -r -t "$0"; do :; done
 """
@@ -83,7 +87,7 @@ def program_name(command: Sequence[str]) -> str:
 def run_session(
     cluster: Cluster, component: str, make_argv: Callable[[Session], Sequence[str]], label: str, variable: str = ""
 ) -> int:
-    """Run a command on the first host of an application that answers, and return its exit code.
+    """Run a command on an application's first host that answers and is not being patched; return its exit code.
 
     The history and the server's journal get only ``label``. ``variable`` is a line for `Session.variables_file`.
     Raises RunError, WireError.
@@ -96,17 +100,22 @@ def run_session(
         record_run(cluster.file, label, cluster.design.digest) as run,
         changing_schema(cluster, component),
     ):
-        exit_code = asyncio.run(_run_on_first_host(cluster, component, make_argv, label, variable))
+        hosts = [member.host for member in cluster.design.members_of(component)]
+        exit_code = asyncio.run(_run_on_first_host(cluster, component, hosts, make_argv, label, variable))
     if exit_code:
         run.end(f"failed: exit code {exit_code}")
     return exit_code
 
 
 async def _run_on_first_host(
-    cluster: Cluster, component: str, make_argv: Callable[[Session], Sequence[str]], label: str, variable: str
+    cluster: Cluster,
+    component: str,
+    hosts: Sequence[str],
+    make_argv: Callable[[Session], Sequence[str]],
+    label: str,
+    variable: str,
 ) -> int:
-    async with connect_to_first(cluster, (member.host for member in cluster.design.members_of(component))) as found:
-        host, wire = found
+    async with connect_to_first(cluster, hosts) as (host, wire):
         assert isinstance(wire, SshWire)
         name = f"holdfast-session-{secrets.token_hex(6)}"
         session = Session(cluster.design.contexts[Member(component, host)], name, is_interactive())
@@ -116,19 +125,35 @@ async def _run_on_first_host(
             f"--property=RuntimeDirectory={name}",
             "--property=RuntimeDirectoryMode=0700",
         )
-        argv = (*SYSTEMD_RUN, *options, "--", "/bin/bash", "-c", _SESSION_SCRIPT, str(SILENCE_LIMIT_S))
+        argv = (
+            *SYSTEMD_RUN,
+            *options,
+            "--",
+            "/bin/bash",
+            "-c",
+            _SESSION_SCRIPT,
+            str(SILENCE_LIMIT_S),
+            HOST_LEAVING_FILE,
+        )
         async with aclosing(wire.lines(argv, _heartbeats(variable))) as session_output:
-            await anext(session_output)
-            size = os.get_terminal_size() if session.has_terminal else None
-            async with wire.start(make_argv(session), size) as process:
-                exit_code = await attach(process, session.has_terminal)
-            await _require_session(wire, session)
-            return exit_code
+            if await anext(session_output) != "leaving":
+                size = os.get_terminal_size() if session.has_terminal else None
+                async with wire.start(make_argv(session), size) as process:
+                    exit_code = await attach(process, session.has_terminal)
+                await _require_session(wire, session)
+                return exit_code
+    if not (other_hosts := hosts[hosts.index(host) + 1 :]):
+        raise RunError(
+            f"{host} is being patched, and no other host of {component} can run this; try again afterwards"
+        )
+    return await _run_on_first_host(cluster, component, other_hosts, make_argv, label, variable)
 
 
 async def _require_session(wire: SshWire, session: Session) -> None:
     """Raise WireError if the session has expired. A command that systemd has stopped may still exit with 0."""
     if (await wire.run(("test", "-e", session.variables_file))).exit_code:
+        if not (await wire.run(("test", "-e", HOST_LEAVING_FILE))).exit_code:
+            raise WireError(f"the command was stopped, because {session.context.host.name} is being patched")
         raise WireError(f"the command was stopped, because this computer was silent for {SILENCE_LIMIT_S} s")
 
 

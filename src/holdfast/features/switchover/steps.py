@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from functools import partial
 
 from holdfast.cli.terminal import say
-from holdfast.core.apply.gate import members_in_roles, refuse_unknown_leader, wait_until_idle
+from holdfast.core.apply.gate import members_in_roles, refuse_unknown_leader
+from holdfast.core.apply.idle import wait_until_idle
 from holdfast.core.apply.steps import show_and_perform
 from holdfast.core.cluster import Cluster
 from holdfast.core.contract.member import Member
@@ -84,8 +85,8 @@ def make_switchover_operation(
     context = design.contexts[leaders[0]]
     steps: list[Action | Task] = []
     if context.host.name != to_host:
-        if readings[leaders[0]].restart_waits_s:
-            wait = partial(wait_until_idle, member=leaders[0])
+        if engine.guard_unit(context):
+            wait = partial(wait_until_idle, members=(leaders[0],))
             steps.append(Action(wait, "wait for running jobs", "the move would stop them"))
         steps.append(engine.leading.switchover(context, to_host))
     return Operation(switchover_command(context.layer.name, to_host), tuple(steps))

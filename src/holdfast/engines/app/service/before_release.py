@@ -8,6 +8,8 @@ before-release SETTINGS adopt                          move the history from thi
 
 The history of releases is part of the application's data: a table in the database, or a file in a data folder.
 Restoring a backup therefore restores the history too. The command then runs again if the release is missing from it.
+
+For an application that is a Debian package, each installed version is a release of its own.
 """
 
 import json
@@ -21,6 +23,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.common.stored_keys import stored_keys
+from holdfast.core.contract.hooks.site_state import STANDBY
 from holdfast.host import commands, records
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, retry_call
@@ -47,6 +50,7 @@ class BeforeReleaseSettings:
     - ``watches_locks``: whether ``database_program`` can enforce that.
     - ``replaces_file``: whether ``history_file`` may still have releases that belong into the database.
     - ``login_file``: the file with the DATABASE_URL for ``database_program``, if it is not ``environment_file``.
+    - ``package``: the Debian package that the application is, or "".
     """
 
     application: str
@@ -59,6 +63,7 @@ class BeforeReleaseSettings:
     watches_locks: bool = True
     replaces_file: bool = False
     login_file: str = ""
+    package: str = ""
 
 
 def main(path: str, verb: str, *arguments: str) -> None:
@@ -66,6 +71,11 @@ def main(path: str, verb: str, *arguments: str) -> None:
     settings = records.parse(BeforeReleaseSettings, Path(path).read_text())
     history = DatabaseHistory(settings) if settings.database_program else FileHistory(Path(settings.history_file))
     try:
+        if settings.package and verb in ("known", "run", "mark"):
+            if settings.database_program and Path(STANDBY).exists():
+                print("the site in charge runs the command, when it gets this version")
+                return
+            arguments = (f"{arguments[0]}-{read_installed_version(settings.package)}", *arguments[1:])
         if verb == "known":
             sys.exit(0 if arguments[0] in history.read() else "not done yet")
         elif verb == "run":
@@ -82,6 +92,11 @@ def main(path: str, verb: str, *arguments: str) -> None:
         print(error, file=sys.stderr)
         # A timeout of the database gets its own exit code, because exit code 1 would mean "not done yet".
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)
+
+
+def read_installed_version(package: str) -> str:
+    """Return the version of a Debian package on this host. Raises HostError."""
+    return commands.output(("dpkg-query", "--show", "--showformat=${Version}", "--", package), QUERY_TIMEOUT_S)
 
 
 class FileHistory:

@@ -4,9 +4,12 @@ The *guard* (`single.py`) runs on each host of an application. It ensures that c
 at a time: the host that holds the lock. It reaches the dcs through services called *brokers*.
 """
 
+import time
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.common.stored_keys import stored_keys
+from holdfast.core.contract.hooks.running_work import HOST_LEAVING_FILE, RESTARTING_FOLDER, RESTARTING_VALID_S
 from holdfast.host import commands
 from holdfast.host.dcs import DcsGateway
 from holdfast.host.peers import client_tls_context
@@ -108,6 +111,20 @@ class LockStore:
 
     def _post(self, path: str, **fields: str) -> JsonObject:
         return self._brokers.post(path, {"lock": self._lock} | fields)
+
+
+def restart_marker(settings: GuardSettings) -> Path:
+    """Return the file by which a command announces that it will restart the application on this host."""
+    return Path(RESTARTING_FOLDER, settings.lock)
+
+
+def is_about_to_restart(settings: GuardSettings) -> bool:
+    """Return whether a patch or a command will soon stop the application here, so that no new work should begin."""
+    try:
+        is_announced = abs(time.time() - restart_marker(settings).stat().st_mtime) < RESTARTING_VALID_S
+    except FileNotFoundError:
+        is_announced = False
+    return is_announced or Path(HOST_LEAVING_FILE).exists()
 
 
 def systemctl(*arguments: str) -> str:

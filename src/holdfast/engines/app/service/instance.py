@@ -55,15 +55,18 @@ class LockPolicy:
         # The monotonic time since which every look has found the lock free.
         self._free_since = inf
 
-    def may_take(self) -> bool:
-        """Return whether the lock is free, and either this host is preferred or `SUCCESSOR_GRACE_S` have passed."""
+    def may_take(self, is_about_to_restart: bool = False) -> bool:
+        """Return whether the lock is free, and either this host is preferred or `SUCCESSOR_GRACE_S` have passed.
+
+        A host that is about to restart is never preferred, so it takes the lock only if no other host does.
+        """
         # The wait begins again after a look that fails, because another host may take the lock meanwhile.
         free_since, self._free_since = self._free_since, inf
         if self._store.read("host"):
             return False
         # Every holder stores a handover. If there is none, the dcs may have lost its data, and with it the lock of a
         # host whose programs run until their lease would have expired.
-        is_preferred = bool(self._store.read(HANDOVER_NOTE)) and self._is_preferred()
+        is_preferred = not is_about_to_restart and bool(self._store.read(HANDOVER_NOTE)) and self._is_preferred()
         self._free_since = min(free_since, time.monotonic())
         return is_preferred or time.monotonic() - self._free_since >= SUCCESSOR_GRACE_S
 

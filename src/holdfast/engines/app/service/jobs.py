@@ -10,7 +10,15 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from holdfast.engines.app.service.calendars import next_due
-from holdfast.engines.app.service.guard_base import GuardSettings, Job, JsonObject, LockStore, log, systemctl
+from holdfast.engines.app.service.guard_base import (
+    GuardSettings,
+    Job,
+    JsonObject,
+    LockStore,
+    is_about_to_restart,
+    log,
+    systemctl,
+)
 from holdfast.host import interruptions
 from holdfast.host.dcs import DcsError
 from holdfast.host.waiting import FOREVER, polls
@@ -61,6 +69,9 @@ def run_scheduler(settings: GuardSettings) -> None:
     for _ in polls(FOREVER, POLL_S):
         now = datetime.now(UTC)
         for name, job in settings.jobs.items():
+            # The job stays due, here and in its record, so whoever holds the lock after the restart runs it.
+            if due[name] <= now and is_about_to_restart(settings):
+                continue
             if due[name] <= now and not start_job(job):
                 text = f"job {name} was still running when it was due again, so that run was left out"
                 interruptions.record(settings.lock, f"{job.unit}.overran", text)

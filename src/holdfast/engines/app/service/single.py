@@ -25,7 +25,15 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.engines.app.service.guard_base import GuardSettings, JsonObject, LockStore, log, systemctl
+from holdfast.engines.app.service.guard_base import (
+    GuardSettings,
+    JsonObject,
+    LockStore,
+    is_about_to_restart,
+    log,
+    restart_marker,
+    systemctl,
+)
 from holdfast.engines.app.service.instance import LockPolicy, choose_policy, has_failed_recently, move_instance
 from holdfast.engines.app.service.jobs import list_busy_units, record_job_event, run_scheduler, take_over_records
 from holdfast.host import collectors, records
@@ -49,11 +57,13 @@ def watch(settings: GuardSettings) -> None:
     signal.signal(signal.SIGTERM, lambda *_: stop_requested.set())
     # Kill whatever a previous guard left running: another host may have taken over already.
     kill_units(settings, policy)
+    # If a restart was announced, this was it.
+    restart_marker(settings).unlink(missing_ok=True)
     notify("READY=1")
     while not stop_requested.is_set():
         notify("WATCHDOG=1")
         with suppress(DcsError):
-            if policy.may_take() and (lease := store.take(policy.lease_s)):
+            if policy.may_take(is_about_to_restart(settings)) and (lease := store.take(policy.lease_s)):
                 hold_lease(store, settings, policy, lease, stop_requested)
         stop_requested.wait(policy.poll_s)
 

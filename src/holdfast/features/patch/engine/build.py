@@ -131,7 +131,15 @@ def _member_record(neighbour: Neighbour) -> dict[str, Any]:
         "services": neighbour.services,
         "roles": neighbour.roles,
         "standby_roles": neighbour.standby_roles,
+        "guard_unit": neighbour.guard_unit,
     }
+    if once := neighbour.migration:
+        record["migration"] = {
+            "package": once.package,
+            "argv": once.argv,
+            "timeout_s": once.timeout_s,
+            "pending_file": once.pending_file,
+        }
     if task := neighbour.switchover:
         record["switchover"] = {"argv": task.argv, "what": task.description, "timeout_s": task.timeout_s}
     if drain := neighbour.drain_host:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from holdfast.core.contract.hooks.running_work import SHOWN_FOR_S
 from holdfast.core.contract.probes import NEXT_PATCH_FACT, Answer, Reading, State
 from holdfast.core.contract.warnings import Code, CodedWarning, by_code
 
@@ -44,9 +45,16 @@ def read_patching(answer: Answer) -> Reading:
         )
     missed_message = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
     update_warnings = _update_warnings(pending_updates, now_s) if pending_updates else ()
-    warnings = by_code([(Code.PATCH_MISSED, missed_message), *update_warnings])
+    cut_warnings = _cut_warnings(answer["turn"], now_s) if result.get("scheduled") else ()
+    warnings = by_code([(Code.PATCH_MISSED, missed_message), *cut_warnings, *update_warnings])
     reason = "" if pending_updates else "it has not checked for updates yet"
     return Reading(State.OK, reason=reason, facts=facts, warnings=warnings)
+
+
+def _cut_warnings(turn: Mapping[str, Any], now_s: int) -> Iterator[CodedWarning]:
+    for note in turn.get("cut_work", ()):
+        if now_s - turn["begun_s"] < SHOWN_FOR_S:
+            yield Code.WORK_KILLED, f"in the scheduled patch, {note}"
 
 
 def _update_metrics(pending_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:

@@ -117,8 +117,10 @@ def _begin_scheduled() -> None:
 
 
 def _run_saved_request() -> None:
-    if saved_request := load_state(SavedRequest, "order"):
-        run_request(_read_settings(), saved_request)
+    is_first_attempt = True
+    while saved_request := load_state(SavedRequest, "order"):
+        run_request(_read_settings(), saved_request, is_first_attempt)
+        is_first_attempt = False
 
 
 def _read_settings() -> PatcherSettings:

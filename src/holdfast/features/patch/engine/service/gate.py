@@ -7,7 +7,7 @@ The functions do no I/O. Most return a list of objections, and an empty list mea
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from holdfast.common.progress import Progress
 from holdfast.common.stored_keys import stored_keys
@@ -18,7 +18,6 @@ from holdfast.features.patch.types import Turn
 @stored_keys(
     is_leader="leads",
     is_standby="standby",
-    running_jobs="busy",
     suspect_versions="suspects",
     minor_units="minor",
     is_full_copy="lasting",
@@ -31,7 +30,6 @@ class MemberHealth:
     - ``vital``: whether customers depend on the member.
     - ``is_leader``: whether it leads its component.
     - ``is_standby``: whether it is a replica that its leader can rely on.
-    - ``running_jobs``: the jobs that a restart would interrupt, each with the time to wait for it (seconds).
     - ``application``: the application's name, if the member is one.
     - ``suspect_versions``: the package versions that may have made the application unhealthy; see `with_suspects`.
     - ``minor_units``: the member's failed units, if they are its only problem and customers do not need them.
@@ -46,7 +44,6 @@ class MemberHealth:
     is_leader: bool = False
     is_standby: bool = False
     is_full_copy: bool = False
-    running_jobs: Mapping[str, float] = field(default_factory=dict)
     application: str = ""
     suspect_versions: Sequence[str] = ()
     minor_units: Sequence[str] = ()
@@ -210,18 +207,16 @@ def missing_standbys(health: ClusterHealth, required_counts: Mapping[str, int]) 
     ]
 
 
-def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
-    """Report the local jobs that a restart would interrupt.
+def objections_to_migrate(health: ClusterHealth) -> list[str]:
+    """Report this host's vital services that do not serve, as just after a boot. A migration may need any of them."""
+    services = (member for member in health.members if member.host == health.host and not member.application)
+    return [member.problem for member in services if member.vital and not member.is_serving]
 
-    ``waited_s`` is how long the caller has already waited. Jobs whose timeout has passed by then are left out.
-    """
-    local_members = (member for member in health.members if member.host == health.host)
-    return [
-        f"{job} is running"
-        for member in local_members
-        for job, timeout_s in member.running_jobs.items()
-        if timeout_s > waited_s
-    ]
+
+def is_served_elsewhere(health: ClusterHealth, application: str) -> bool:
+    """Return whether another host could take over an application's single workers and jobs."""
+    remote_members = (member for member in health.members if member.host != health.host)
+    return any(member.application == application and member.is_serving for member in remote_members)
 
 
 def list_excused_members(

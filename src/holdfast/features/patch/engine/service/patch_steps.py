@@ -20,12 +20,13 @@ from holdfast.host.errors import HostError
 from holdfast.host.peers import accepts_connections
 from holdfast.host.waiting import FOREVER, polls, wait_until
 
-from . import apt, gate, queries, restarts
+from . import apt, gate, local_work, migrations, queries, restarts
 from .gate import ClusterHealth
 from .pending import find_pending, record_pending_updates
 from .state import (
     CLAIM_FILE,
     COMMAND_TIMEOUT_S,
+    STOP_TIMEOUT_S,
     Drain,
     Outcome,
     PatcherSettings,
@@ -47,20 +48,39 @@ APP_RECOVERY_WAIT_S = 20.0
 REPORT_INTERVAL_S = 30.0
 # A scheduled turn must begin within this time of its request. After that, the maintenance window is over.
 MAINTENANCE_WINDOW_S = 4 * 3600.0
-# How long to wait for a service to stop. This limit is only a last resort: systemd enforces each service's own stop
-# timeout, which for workers may be hours.
-STOP_TIMEOUT_S = 86400.0
+# How long a scheduled turn waits for running work while it holds up other hosts and operators: at its first attempt,
+# and at later ones, which follow the end of the work that was in the way. It then steps back, and stops nothing.
+FIRST_PATIENCE_S, LATER_PATIENCE_S = 15.0, 600.0
 REMEDY_AFTER_CHANGES = (
     "holdfast host patch --rollback restores the previous versions; holdfast host patch tries again"
 )
 REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
 
-def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
-    """Carry out a patch request, and record its outcome."""
+class WorkRunningError(HostError):
+    """A scheduled turn cannot begin, because it would interrupt the work in ``names``."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        super().__init__(
+            f"{', '.join(names)} was still running at the end of the {MAINTENANCE_WINDOW_S / 3600:g} hours for "
+            "patching. Give `patch` another time, or run holdfast host patch"
+        )
+        self.names = names
+
+
+def run_request(settings: PatcherSettings, saved_request: SavedRequest, is_first_attempt: bool = True) -> None:
+    """Carry out a patch request, and record its outcome.
+
+    A scheduled request that has had to wait for running work stays saved. The caller must then try it again, with
+    the settings of that time.
+    """
     request, failure = saved_request.request, ""
     try:
-        _carry_out(settings, saved_request)
+        try:
+            _carry_out(settings, saved_request, FIRST_PATIENCE_S if is_first_attempt else LATER_PATIENCE_S)
+        except WorkRunningError as error:
+            _step_back(settings, saved_request, error.names)
+            return
     except Exception as error:
         # Catch every error, because the cleanup below must return the host to service.
         traceback.print_exc()
@@ -71,6 +91,7 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
         # started anyway, because some may still work and can rejoin their quorums.
         _enter_phase(turn, Phase.FAILED)
         _start_members(settings)
+    local_work.LEAVING_FILE.unlink(missing_ok=True)
     CLAIM_FILE.unlink(missing_ok=True)
     if settings.dcs_endpoints and not turn.unfinished:
         _release_lock(settings, request)
@@ -81,18 +102,29 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     remove_state("order")
 
 
-def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
-    request, turn = saved_request.request, last_turn()
+def _step_back(settings: PatcherSettings, saved_request: SavedRequest, work_names: Sequence[str]) -> None:
+    """Let other hosts and operators go first until some work has ended. Raises WorkRunningError if it does not."""
+    local_work.LEAVING_FILE.unlink(missing_ok=True)
+    CLAIM_FILE.unlink(missing_ok=True)
+    _release_lock(settings, saved_request.request)
+    log_progress(f"other hosts go first, until {', '.join(work_names)} has finished")
+    if remaining := local_work.wait_for_end(settings, work_names, saved_request.requested_at + MAINTENANCE_WINDOW_S):
+        raise WorkRunningError(remaining)
+
+
+def _carry_out(settings: PatcherSettings, saved_request: SavedRequest, patience_s: float) -> None:
+    request, turn, began_s = saved_request.request, last_turn(), time.time()
     if turn.phase in (Phase.DONE, Phase.FAILED):
-        turn = _begin_turn(settings, saved_request, turn)
+        turn = _begin_turn(settings, saved_request, turn, patience_s)
     if not turn.unfinished:
         log_progress("nothing to do")
         return
     CLAIM_FILE.touch()
     must_install = turn.phase is Phase.INSTALLING
     if must_install:
-        _leave_service(settings, request)
+        turn = replace(turn, cut_work=_leave_service(settings, request))
         if turn.updates:
+            migrations.stop_updated_applications(settings, turn)
             package_names = ", ".join(update.name for update in turn.updates)
             log_progress(f"{'rolling back' if turn.is_rollback else 'installing'} {package_names}")
             apt.install(turn.updates, turn.is_rollback, request.timeout_s)
@@ -100,7 +132,10 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     if turn.phase is Phase.RESTARTING:
         # Leave service again. During the installation, this host may have taken over the roles of a host that died.
         _leave_service(settings, request, is_drained=must_install)
-        turn = _restart(settings, turn)
+        if any(migrations.list_pending(settings)) and not turn.is_rollback:
+            _wait_for_gate(settings, request.timeout_s, gate.objections_to_migrate)
+        migrations.run_pending(settings, turn)
+        turn = _restart(settings, turn, began_s)
     _return_to_service(settings, request, turn)
     apt.prune_rollback_packages(turn.updates)
     _enter_phase(turn, Phase.DONE)
@@ -115,8 +150,13 @@ def _enter_phase(turn: Turn, phase: Phase) -> Turn:
     return new_turn
 
 
-def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn) -> Turn:
-    """Prepare a turn without interrupting any service, and return it; ``previous_turn`` if there is nothing to do."""
+def _begin_turn(
+    settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn, patience_s: float
+) -> Turn:
+    """Prepare a turn without interrupting any service, and return it; ``previous_turn`` if there is nothing to do.
+
+    Raises WorkRunningError if the request is a scheduled one, and running work outlasts ``patience_s``.
+    """
     request = saved_request.request
     continues_previous_turn = request.roll_back or previous_turn.unfinished
     earlier_updates = previous_turn.updates if continues_previous_turn else ()
@@ -148,6 +188,8 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
             f"{', '.join(sorted(rolled_back))} was rolled back, so scheduled patching does not install it. "
             "To install it again, run holdfast host patch"
         )
+    if request.scheduled and (work_names := local_work.become_idle(settings, patience_s)):
+        raise WorkRunningError(work_names)
     turn = previous_turn if continues_previous_turn else Turn(request.run_id, time.time())
     if not previous_turn.unfinished:
         # Record the health that the turn must restore. The retry of a failed turn skips this, because it must restore
@@ -216,18 +258,18 @@ def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
             return
 
 
-def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: bool = False) -> None:
-    """Wait for running jobs, switch over this host's leaders, and drain its traffic.
+def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: bool = False) -> tuple[str, ...]:
+    """Wait for running work, hand over this host's leaders and single workers, and drain its traffic.
 
     ``is_drained`` means that an earlier call has drained the host, so there is no need to wait for traffic to end.
+    Returns the notes of the drains.
     """
-    started_s = time.monotonic()
-    cluster_health = _wait_for_gate(
-        settings, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s)
-    )
+    if not local_work.LEAVING_FILE.exists():
+        # A scheduled turn gets here only if a power cut has interrupted it. It is too late to step back then.
+        for name in local_work.become_idle(settings, MAINTENANCE_WINDOW_S if request.scheduled else None):
+            log_progress(f"{name} has had its time, and is cut unless it ends before the services stop")
     objections_to_leave = partial(gate.objections_to_leave, ignored_apps=request.ignored_applications)
-    if objections_to_leave(cluster_health):
-        cluster_health = _wait_for_gate(settings, request.timeout_s, objections_to_leave)
+    cluster_health = _wait_for_gate(settings, request.timeout_s, objections_to_leave)
     led_components = {
         member.component for member in cluster_health.members if member.host == settings.host and member.is_leader
     }
@@ -243,30 +285,34 @@ def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: b
                 lambda health: objections_to_leave(health) + gate.missing_standbys(health, cluster_health.standbys),
             )
     for member in settings.members:
-        if member.drain:
-            _drain(member.drain, is_drained)
+        if member.guard_unit and gate.is_served_elsewhere(cluster_health, member.application):
+            commands.systemctl("stop", "--", member.guard_unit, timeout_s=STOP_TIMEOUT_S)
+    notes = [_drain(member.drain, is_drained) for member in settings.members if member.drain]
+    return tuple(filter(None, notes))
 
 
-def _drain(drain: Drain, is_drained: bool) -> None:
+def _drain(drain: Drain, is_drained: bool) -> str:
     if note := commands.output(drain.drain_argv, COMMAND_TIMEOUT_S + drain.waits_s).strip():
         log_progress(note)
     if not is_drained:
         time.sleep(drain.settle_s)
+    return note
 
 
-def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
+def _restart(settings: PatcherSettings, turn: Turn, began_s: float) -> Turn:
     """Stop all members, and restart the other services that run old code. Does not return if it reboots the host.
 
     Stopping only the members that use a replaced library is not enough, because changed scripts and unit files cannot
     be detected that way. Also, an update that keeps a service from starting must be noticed on the first host.
+    The work that was killed since the Unix time ``began_s`` is named in the log.
     """
-    stop_began_s = time.time()
     log_progress("stopping the cluster's services on this host")
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
-    for name in reversed(settings.services):
+    # Left running, an operator's command would be restarted for a replaced library, and so run twice.
+    for name in (local_work.SESSION_UNITS, *reversed(settings.services)):
         commands.systemctl("stop", "--", name, timeout_s=STOP_TIMEOUT_S)
     # Nobody may be watching, so the notes stay for `holdfast status`.
-    for note in interruptions.read_since(stop_began_s).values():
+    for note in interruptions.read_since(began_s).values():
         log_progress(note)
     if turn.is_rollback and turn.rebooted:
         reason = "the update that is being rolled back needed a reboot"
@@ -282,6 +328,7 @@ def _restart(settings: PatcherSettings, turn: Turn) -> Turn:
 
 def _start_members(settings: PatcherSettings) -> None:
     """Start all members as at boot, and undo the drains. Errors are left for the health gate to report."""
+    local_work.LEAVING_FILE.unlink(missing_ok=True)
     if settings.services:
         commands.systemctl("reset-failed", "--", *settings.services)
         commands.systemctl("start", "--no-block", "--", *settings.services)

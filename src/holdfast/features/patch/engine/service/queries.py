@@ -185,7 +185,6 @@ def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
             is_leader=reading.role in member.roles,
             is_standby=reading.role in member.standby_roles,
             is_full_copy=reading.is_full_copy,
-            running_jobs=reading.restart_waits_s,
             application=member.application,
             minor_units=reading.minor_failed_units,
             progress=progress,

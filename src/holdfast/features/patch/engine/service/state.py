@@ -20,6 +20,9 @@ CLAIM_FILE = Path("/run/holdfast-patch/turn")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 # The timeout for a command that neither downloads nor installs anything.
 COMMAND_TIMEOUT_S = 120.0
+# How long to wait for a service to stop. This limit is only a last resort: systemd enforces each service's own stop
+# timeout, which for workers may be hours.
+STOP_TIMEOUT_S = 86400.0
 
 
 @stored_keys(description="what")
@@ -41,6 +44,15 @@ class Drain(NamedTuple):
     waits_s: float = 0.0
 
 
+class Migration(NamedTuple):
+    """The command to run after an update of an application's package. See `Once` in `core/contract/parts.py`."""
+
+    package: str
+    argv: Sequence[str]
+    timeout_s: float
+    pending_file: str
+
+
 class LocalMember(NamedTuple):
     """A component that runs on this host. `Neighbour` in `core/contract/context.py` describes the fields."""
 
@@ -52,6 +64,8 @@ class LocalMember(NamedTuple):
     switchover: Switchover | None = None
     drain: Drain | None = None
     application: str = ""
+    guard_unit: str = ""
+    migration: Migration | None = None
 
 
 @stored_keys(probes_file="probes", dcs_endpoints="dcs", lock_key="key")
