@@ -17,6 +17,13 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: hello\n\n")
             self.rfile.read()
             return
+        if self.path.startswith("/export/"):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+            for _ in range(int(self.path.rpartition("/")[2])):
+                self.wfile.write(b"row\n")
+                time.sleep(1)
+            self.close_connection = True
+            return
         if self.path.startswith("/slow/"):
             time.sleep(int(self.path.rpartition("/")[2]))
         self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")

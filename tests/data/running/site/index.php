@@ -21,6 +21,13 @@ switch ($_GET['do'] ?? '') {
         }
         touch(getenv('STATE_DIRECTORY') . '/later');
         break;
+    case 'export':
+        for ($row = 1; $row <= 400; $row++) {
+            echo $_SERVER['SERVER_ADDR'], ',', str_repeat('x', 5000), "\n";
+            flush();
+            sleep(1);
+        }
+        break;
     case 'environment':
         echo json_encode([exec('which ls'), getenv('PATH'), escapeshellarg('é')], JSON_UNESCAPED_UNICODE);
         break;
