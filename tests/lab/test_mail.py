@@ -88,11 +88,12 @@ def test_a_hacked_site_has_neither_the_password_nor_a_way_around_the_limit(
     text = token_hex(8)
     assert "Permission denied" in as_site(agency, "cat /etc/exim4/service.password")
     assert "not supported" in as_site(agency, f"/usr/sbin/sendmail --passwordeval=id {OWNER}")
-    assert as_site(agency, f"echo Subject: {text} | /usr/sbin/sendmail victim{{0..200}}@example.org") == ""
     assert as_site(agency, f"echo Subject: wrong | /usr/sbin/sendmail {UNKNOWN}") == ""
-    (held,), (refused,) = queued(agency, "held"), queued(agency, "refused")
+    assert as_site(agency, f"echo Subject: {text} | /usr/sbin/sendmail victim{{0..200}}@example.org") == ""
+    agency.inside("a", "systemctl", "start", "holdfast-mail-queue.service")
+    (held,), (refused,) = queued(agency, "quarantined"), queued(agency, "refused")
     assert "550 no such mailbox" in refused["reason"]
-    assert {"MAIL_HELD", "MAIL_REFUSED"} <= set(warnings(agency))
+    assert {"MAIL_QUARANTINED", "MAIL_REFUSED"} <= set(warnings(agency))
     assert text in agency.holdfast("mail", "show", held["id"]).stdout
     assert not service.having(text)
     # Nobody listens there, so only the firewall's counter tells who has refused.

@@ -17,6 +17,7 @@ from pathlib import Path
 from holdfast.common.debian import STABLE
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Directory, File, User, fill_values
+from holdfast.core.contract.programs import CURRENT_VERSION, program_sources
 from holdfast.core.design.design import Design
 from holdfast.host.locks import hold_lock
 from holdfast.state.authority import CertifiedKey
@@ -25,6 +26,13 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME", "/var/cache"), "holdfast-test-rig"
 PACKAGES = (
     *("ca-certificates", "curl", "haproxy", "nginx", "postgresql", "prometheus", "python3", "syslog-ng-core"),
     *("syslog-ng-mod-http", "systemd", "victoria-metrics"),
+)
+# The engines to which applications connect, and Debian's clients for them.
+CLIENT_PACKAGES = (
+    *("ca-certificates", "exim4-daemon-light", "iproute2", "mariadb-server", "nodejs", "php-cli"),
+    *("php-doctrine-dbal", "php-illuminate-database", "php-illuminate-redis", "php-mysql", "php-pgsql", "php-predis"),
+    *("php-redis", "php-symfony-cache", "php-symfony-redis-messenger", "postgresql", "python3-mysqldb"),
+    "valkey-server",
 )
 BUILD_TIMEOUT_S = 1800.0
 SETUP = """set -eu
@@ -104,6 +112,13 @@ class Rig:
                 self.write(part.path, fill_values(part.content, values))
                 self.run("chown", f"{part.owner}:{part.group}", part.path)
                 Path(f"{self.root}{part.path}").chmod(part.mode)
+
+    def install_program(self) -> None:
+        """Install Holdfast's program, which launchers start."""
+        for name, source in program_sources().items():
+            path = Path(f"{self.root}{CURRENT_VERSION}", name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(source)
 
     def start(self, name: str, *argv: str, outside: bool = False) -> None:
         """Start a program of the chroot, or one from ``outside``."""

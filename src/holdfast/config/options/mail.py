@@ -76,7 +76,8 @@ class MailService(Section):
     per_hour: int = Field(
         default=200,
         ge=1,
-        description="Limit on recipients per hour, for each application on each host. Mail beyond the limit is held.",
+        description="Limit on recipients per hour, for each application on each host. Mail beyond the limit is "
+        "held, and then sent at this rate.",
     )
 
     @property

@@ -49,7 +49,8 @@ class Code(Enum):
 
     MAIL_STUCK = "mail has waited for over five minutes, because the mail service does not accept it"
     MAIL_REFUSED = "the mail service has permanently rejected mail"
-    MAIL_HELD = "an application has sent more mail than its limit allows, and the rest is held"
+    MAIL_HELD = "an application has sent more mail than its limit allows, and the rest leaves at that rate"
+    MAIL_QUARANTINED = "mail could not be sent, and is kept until somebody sends or deletes it"
 
     EXPORT_FAILING = "logs or metrics do not reach an outside service"
     SCRAPE_FAILING = "an application's own metrics cannot be collected"

@@ -3,14 +3,14 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
-# The limits of the queue. They apply to each application on each host.
+# The limits of the queue. They apply to each application on each host, and once more to its quarantine.
 MAX_MAILS, MAX_MIB, QUEUE_RETENTION_DAYS = 5000, 500, 14
 # The application name for mail from root. No layer can have this name, because layer names are in lower case.
 HOST_ITSELF = "ROOT"
 
 
 class MailState(StrEnum):
-    """Why a mail is still queued. Only a waiting mail is sent automatically."""
+    """Why a mail is still queued. Only waiting and held mail is sent automatically."""
 
     WAITING = "waiting"
     # The mail service has rejected the mail permanently.
@@ -19,6 +19,13 @@ class MailState(StrEnum):
     HELD = "held"
     # The application is configured with `mail: catch`, so its mail never leaves the host.
     CAUGHT = "caught"
+    # The mail has not left in `QUEUE_RETENTION_DAYS`, or has more recipients than the hourly limit.
+    QUARANTINED = "quarantined"
+
+    @property
+    def is_held_back(self) -> bool:
+        """Whether the mail may be spam or outdated, so that the operator must ask for it to be sent at once."""
+        return self in (MailState.HELD, MailState.QUARANTINED)
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from holdfast.state.history import record_run
 
 IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only the mails with these IDs; see `mail list`.")]
 AppFilterOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
-HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that the sending limit holds back.")]
+HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that is held or in quarantine.")]
 
 
 def mail_test(
@@ -63,8 +63,9 @@ def mail_list(
 ) -> None:
     """List the mail that has not left its host, the oldest first.
 
-    Each mail has one of four states. Waiting: the mail service has not taken it yet. Refused: the service rejected
-    it. Held: its application exceeded the sending limit. Caught: its application is configured not to send mail.
+    Each mail has one of five states. Waiting: the mail service has not taken it yet. Refused: the service rejected
+    it. Held: it exceeded the sending limit, and awaits its turn. Quarantined: it is too old, or has more recipients
+    than the limit. Caught: its application is configured not to send mail.
     """
     mails = find_mails(open_cluster(file, without=without), app=app)
     data = {"mails": [{"host": host, **records.dump(mail)} for host, mail in mails]}
@@ -93,7 +94,7 @@ def mail_retry(
 ) -> None:
     """Try again to send waiting and refused mail.
 
-    Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
+    With --held or an ID, held and quarantined mail is sent at once, whatever the limit. Caught mail is never sent.
     """
     cluster = open_cluster(file, without=without)
     mails = select_for_retry(find_mails(cluster, ids or (), app, held), include_held=bool(ids) or held)

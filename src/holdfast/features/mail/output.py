@@ -9,7 +9,7 @@ from holdfast.cli.page import Line, as_page, make_line, remedy_line
 from holdfast.common.text import clean, format_list
 from holdfast.engines.mail.queue import MailState, QueuedMail
 
-STATE_COLOURS = {MailState.WAITING: "yellow", MailState.REFUSED: "red", MailState.HELD: "red", MailState.CAUGHT: ""}
+STATE_COLOURS = dict.fromkeys(MailState, "red") | {MailState.WAITING: "yellow", MailState.CAUGHT: ""}
 SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
 
 

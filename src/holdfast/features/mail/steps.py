@@ -18,10 +18,10 @@ T = TypeVar("T")
 
 
 def select_for_retry(mails: Sequence[HostMail], include_held: bool) -> list[HostMail]:
-    """Return the mails that may be sent again. Mail held as possible spam is included only with ``include_held``."""
+    """Return the mails that may be sent again. Mail that is held back is included only with ``include_held``."""
     # Caught mail belongs to an application with `mail: catch`, and must never leave its host.
-    excluded_states = (MailState.CAUGHT,) if include_held else (MailState.CAUGHT, MailState.HELD)
-    return [(host, mail) for host, mail in mails if mail.state not in excluded_states]
+    sendable = ((host, mail) for host, mail in mails if mail.state is not MailState.CAUGHT)
+    return [(host, mail) for host, mail in sendable if include_held or not mail.state.is_held_back]
 
 
 def find_mails(cluster: Cluster, ids: Sequence[str] = (), app: str = "", held_only: bool = False) -> list[HostMail]:
@@ -41,7 +41,7 @@ def find_mails(cluster: Cluster, ids: Sequence[str] = (), app: str = "", held_on
         for host, mail in queued_mails
         if (not ids or mail.id in ids)
         and (not app or mail.application == app)
-        and (not held_only or mail.state is MailState.HELD)
+        and (not held_only or mail.state.is_held_back)
     ]
 
 

@@ -183,10 +183,15 @@ def test_the_spool_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert mail.reason == "RCPT TO:<nobody@bakery.example>: 550 no such mailbox"
 
 
-def test_held_mail_is_sent_only_when_asked_for_and_caught_mail_never() -> None:
+def test_a_retry_takes_held_mail_only_when_asked_for_and_caught_mail_never() -> None:
     found = [("a", QueuedMail(state, "app", state, 0.0, (), "", "")) for state in MailState]
     assert [mail.id for _, mail in select_for_retry(found, include_held=False)] == ["waiting", "refused"]
-    assert [mail.id for _, mail in select_for_retry(found, include_held=True)] == ["waiting", "refused", "held"]
+    assert [mail.id for _, mail in select_for_retry(found, include_held=True)] == [
+        "waiting",
+        "refused",
+        "held",
+        "quarantined",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """The mail relay of one host: its socket, its queue runner, and a sendmail that needs no privileges."""
 
+import json
 from collections.abc import Iterator
 from functools import partial
 
@@ -22,12 +23,14 @@ from holdfast.core.contract.parts import (
 )
 from holdfast.core.contract.programs import LIBRARY, launcher_file
 from holdfast.core.contract.templates import MANAGED_HEADER, render
+from holdfast.engines.mail.exim.service.allowance import LIMITS_FILE, lock_file
 from holdfast.engines.mail.queue import HOST_ITSELF, MAX_MAILS, MAX_MIB
 from holdfast.engines.mail.senders import PROGRAM, mail_mode_of, sender_domains
 
 USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
 RELAY, QUEUE_RUNNER = "holdfast-mail", "holdfast-mail-queue"
 ADMISSION_SCRIPT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
+ALLOWANCE_PROGRAM = f"{LIBRARY}/mail-allowance"
 # The paths at which programs expect sendmail.
 SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
@@ -62,6 +65,8 @@ def build(context: Context) -> tuple[Part, ...]:
         *_privilege_removal_steps(),
         *(_account_parts(service) if service else ()),
         File(f"{FOLDER}/sender-domains", _render_sender_table(context.spec)),
+        File(str(LIMITS_FILE), _render_limits(context.spec)),
+        launcher_file(ALLOWANCE_PROGRAM, "exim allowance"),
         File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
         # Exim runs this script for each mail, so adding or removing an application needs no restart.
         File(ADMISSION_SCRIPT, _render_admission_script(context), mode=0o755),
@@ -111,10 +116,18 @@ def _render_configuration(context: Context) -> str:
         service=service,
         implicit_tls=service_port == IMPLICIT_TLS_PORT,
         admit=ADMISSION_SCRIPT,
+        allowance=ALLOWANCE_PROGRAM,
+        lock_file=lock_file,
         folder=FOLDER,
         host_itself=HOST_ITSELF,
     )
     return escape_marks(text)
+
+
+def _render_limits(spec: Spec) -> str:
+    """Return each sender's hourly limit. The held mail of an application that is not listed stays held."""
+    senders = (name for name, layer in spec.layers.items() if mail_mode_of(spec, layer) == "send")
+    return json.dumps(dict.fromkeys(senders, spec.mail.per_hour) if spec.mail else {}, sort_keys=True) + "\n"
 
 
 def _render_sender_table(spec: Spec) -> str:

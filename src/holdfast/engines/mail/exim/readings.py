@@ -38,7 +38,9 @@ def _make_warning(group: dict[str, Any]) -> CodedWarning:
     noun = "mail" if group["count"] == 1 else "mails"
     mails = f"{group['count']} {noun} from {group['application']}"
     if group["state"] == "held":
-        return Code.MAIL_HELD, f"{mails} held, because the application exceeded `mail.per_hour`: is it sending spam?"
+        return Code.MAIL_HELD, f"{mails} held, and being sent at the rate of `mail.per_hour`: is it spam?"
+    if group["state"] == "quarantined":
+        return Code.MAIL_QUARANTINED, f"{mails} in quarantine: too old, or more recipients than `mail.per_hour`"
     if group["state"] == "refused":
         return Code.MAIL_REFUSED, f"{mails} refused by the mail service: {group['reason']}"
     text = f"{mails} stuck for up to {group['age_s'] // 60} min: {group['reason'] or 'not tried yet'}"

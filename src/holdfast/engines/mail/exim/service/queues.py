@@ -1,7 +1,8 @@
-"""Manage Exim's queues. Each application has three, which are named PURPOSE.APPLICATION:
+"""Manage Exim's queues. Each application has four, which are named PURPOSE.APPLICATION:
 
 - ``send.shop``: mail that waits for delivery, or that the mail service has refused.
-- ``held.shop``: mail that is held back, because the application exceeded its hourly limit.
+- ``held.shop``: mail that waits for its turn, because the application exceeded its hourly limit.
+- ``quarantine.shop``: mail that could not be sent, and waits for the operator.
 - ``catch.shop``: mail that is never delivered, but kept for the operator to read.
 
 The subcommands are those that `MailTerms` describes, plus ``status`` for the probe and ``run`` for the timer. Each
@@ -14,6 +15,7 @@ import smtplib
 import socket
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from email.errors import MessageError
@@ -22,15 +24,26 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.common.grouping import group_by_key
-from holdfast.engines.mail.queue import HOST_ITSELF, QUEUE_RETENTION_DAYS, MailState, QueuedMail
+from holdfast.engines.mail.exim.service.allowance import (
+    SPOOL,
+    lock_file,
+    read_allowance,
+    read_limits,
+    write_allowance,
+)
+from holdfast.engines.mail.queue import HOST_ITSELF, MAX_MAILS, MAX_MIB, QUEUE_RETENTION_DAYS, MailState, QueuedMail
 from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError
+from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.host.waiting import polls
 
-USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
+USER, EXIM = "Debian-exim", "/usr/sbin/exim4"
 RELAY_ADDRESS, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
 COMMAND_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
 LOG_MAX_BYTES = 8192
+# More held mails than this with one subject are a mass mailing.
+MAX_SINGLE_MAILS = 10
+_STATES = {"held": MailState.HELD, "quarantine": MailState.QUARANTINED}
 # Exim's options for acting on messages. They are combined with -qGNAME, which selects the queue NAME.
 DELIVER, MOVE_TO_QUEUE, PRINT, REMOVE, THAW = "-M", "-MG", "-Mvc", "-Mrm", "-Mt"
 # Matches a failure in a message's log, and captures the error from the mail service or the system.
@@ -81,7 +94,7 @@ def _body_file(header: Path) -> Path:
 def _read_state(header: Path) -> MailState:
     purpose = header.parts[-3].partition(".")[0]
     if purpose != "send":
-        return MailState.HELD if purpose == "held" else MailState.CAUGHT
+        return _STATES.get(purpose, MailState.CAUGHT)
     # Exim freezes a message that the mail service has refused, and notes that in the envelope.
     envelope = header.read_bytes().partition(b"\n\n")[0]
     return MailState.REFUSED if b"\n-frozen " in envelope else MailState.WAITING
@@ -111,18 +124,29 @@ def describe_entry(entry: SpoolEntry) -> QueuedMail:
     return QueuedMail(entry.id, entry.application, entry.state, entry.accepted_s, addresses, subject[:200], failure)
 
 
+def describe_entries(entries: Iterable[SpoolEntry]) -> Iterator[QueuedMail]:
+    """Yield the summaries of the messages that are still in their queue."""
+    for entry in entries:
+        with suppress(FileNotFoundError):
+            yield describe_entry(entry)
+
+
 def run_exim_on(options: tuple[str, ...], entries: Iterable[SpoolEntry]) -> None:
     """Run Exim with ``options`` on messages. Exim skips those that are being delivered or have left the queue."""
     for queue, ids in group_by_key((entry.queue, entry.id) for entry in entries).items():
         commands.run((EXIM, f"-qG{queue}", *options, *ids), COMMAND_TIMEOUT_S)
 
 
+def move_to(purpose: str, entries: Iterable[SpoolEntry]) -> None:
+    """Move messages to another queue of their application."""
+    for application, own_entries in group_by_key((entry.application, entry) for entry in entries).items():
+        run_exim_on((MOVE_TO_QUEUE, f"{purpose}.{application}"), own_entries)
+
+
 def retry(entries: list[SpoolEntry]) -> None:
     """Make the next queue run try to deliver the messages, even those that were refused, held or tried recently."""
-    run_exim_on((THAW,), (entry for entry in entries if entry.state is MailState.REFUSED))
-    held = group_by_key((entry.application, entry) for entry in entries if entry.state is MailState.HELD)
-    for application, held_entries in held.items():
-        run_exim_on((MOVE_TO_QUEUE, f"send.{application}"), held_entries)
+    run_exim_on((THAW,), (entry for entry in entries if entry.state in (MailState.REFUSED, MailState.QUARANTINED)))
+    move_to("send", (entry for entry in entries if entry.state.is_held_back))
     # Exim keeps the time of each next delivery attempt in these files. Without them, it tries at once.
     for hints_file in SPOOL.glob("db/retry*"):
         files.discard(hints_file)
@@ -148,16 +172,68 @@ def shorten_logs() -> None:
                     file.truncate(len(tail))
 
 
+def quarantine(entries: list[SpoolEntry]) -> None:
+    """Move messages to their application's quarantine. Those for which it has no room stay where they are."""
+    for application, own_entries in group_by_key((entry.application, entry) for entry in entries).items():
+        sizes = list(map(_size_bytes, SPOOL.glob(f"quarantine.{application}/input/*-H")))
+        free_count, free_bytes = MAX_MAILS - len(sizes), MAX_MIB * 2**20 - sum(sizes)
+        fitting = []
+        for entry in own_entries[: max(free_count, 0)]:
+            free_bytes -= _size_bytes(entry.header)
+            if free_bytes >= 0:
+                fitting.append(entry)
+        move_to("quarantine", fitting)
+
+
+def _size_bytes(header: Path) -> int:
+    try:
+        return header.stat().st_size + _body_file(header).stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
+def in_sending_order(mails: list[QueuedMail]) -> list[QueuedMail]:
+    """Return held mails oldest first, but mass mailings last: a password reset must not wait for a newsletter."""
+    subject_counts = Counter(mail.subject for mail in mails)
+    return sorted(mails, key=lambda mail: (subject_counts[mail.subject] > MAX_SINGLE_MAILS, mail.accepted_s))
+
+
+def release_held(application: str, entries: list[SpoolEntry], per_hour: int) -> None:
+    """Pass as much of an application's held mail on to delivery as its allowance permits."""
+    entries_by_id, mails = {entry.id: entry for entry in entries}, list(describe_entries(entries))
+    # No hour has room for these.
+    quarantine([entries_by_id[mail.id] for mail in mails if len(mail.to) > per_hour])
+    candidates = in_sending_order([mail for mail in mails if len(mail.to) <= per_hour])
+    released = []
+    with hold_lock(lock_file(application), COMMAND_TIMEOUT_S):
+        allowance = read_allowance(application, per_hour)
+        for mail in candidates:
+            if len(mail.to) > allowance.for_held:
+                break
+            allowance = allowance.after_held(len(mail.to))
+            released.append(entries_by_id[mail.id])
+        write_allowance(application, allowance)
+    move_to("send", released)
+
+
 def run_queues() -> None:
-    """Try to deliver waiting mail, and delete expired mail. Raises HostError if Exim cannot start."""
+    """Release held mail, try to deliver waiting mail, and set expired mail aside. Raises HostError."""
     shorten_logs()
+    held = group_by_key((entry.application, entry) for entry in list_entries() if entry.state is MailState.HELD)
+    for application, per_hour in read_limits().items():
+        # A hacked application may keep its own lock busy, and must not stop the mail of others with that.
+        with suppress(LockBusyError):
+            if application in held:
+                release_held(application, held[application], per_hour)
     entries = list_entries()
     for queue in sorted({entry.queue for entry in entries if entry.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).stdout_or_raise()
-    # After a clock jump or weeks without power, all mail looks expired. So expired mail is deleted only now, after it
-    # has had one more delivery attempt.
+    # After a clock jump or weeks without power, all mail looks expired. So expired mail is set aside only now, after
+    # it has had one more delivery attempt.
     cutoff_s = time.time() - QUEUE_RETENTION_DAYS * 86400
-    run_exim_on((REMOVE,), (entry for entry in entries if entry.accepted_s < cutoff_s))
+    expired = [entry for entry in entries if entry.accepted_s < cutoff_s and entry.state is not MailState.QUARANTINED]
+    run_exim_on((REMOVE,), (entry for entry in expired if entry.state is MailState.CAUGHT))
+    quarantine([entry for entry in expired if entry.state is not MailState.CAUGHT])
 
 
 def summarize_queues() -> Iterator[dict[str, object]]:
@@ -229,9 +305,8 @@ def main(verb: str, *args: str) -> None:
     elif verb == "run":
         run_queues()
     elif verb == "list":
-        for entry in list_entries():
-            with suppress(FileNotFoundError):
-                print(records.to_json(describe_entry(entry)))
+        for mail in describe_entries(list_entries()):
+            print(records.to_json(mail))
     else:
         ids = set(sys.stdin.read().split())
         action = {"show": show, "retry": retry, "drop": drop}[verb]
