@@ -211,6 +211,8 @@ class Machine:
         behind = {unit: "lib.so" for unit in request["packages"] if unit in self.outdated}
         archives = {path: self.damaged.get(f"archive:{path}", {}) for path in request["archives"]}
         answer = {"probes": seen["answer"], "outdated": behind, "stopped_units": [], "archives": archives}
+        members = sorted({entry["member"] for entry in self.ledger["files"].values()})
+        answer["installed"] = self.ledger | {"members": members}
         return [{"event": "answer", "answer": answer}]
 
     def _evidence(self, request: Data) -> list[Data]:

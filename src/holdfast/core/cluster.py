@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -30,7 +30,13 @@ from holdfast.core.design.design import Design
 from holdfast.core.errors import RunError, UnreachableError
 from holdfast.core.extensions import collect_plan_notes
 from holdfast.core.fleet import Connect, Fleet, connect_fleet, inspect_hosts, list_backups, observe, survey
-from holdfast.core.host_changes.transition import ConnectFormerHost, Transition, forget_layout, refuse_layout
+from holdfast.core.host_changes.transition import (
+    ConnectFormerHost,
+    Transition,
+    forget_layout,
+    read_layout,
+    refuse_layout,
+)
 from holdfast.core.lock import locked
 from holdfast.core.operation import Operation, Restart, refuse_takeovers
 from holdfast.core.plan.overview import describe_edits, digest_options
@@ -111,8 +117,12 @@ class Cluster:
         # Rendering the console's diagram and runbook is slow. A status does not need them: drift is detected from the
         # digests in each server's ledger, the record of the files that Holdfast wrote there.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._placeholder_values
+        layout = None
+        # A damaged file must not stop `status`. Every member then counts.
+        with suppress(RunError):
+            layout = read_layout(self.vault.path.parent)
         async with nullcontext(fleet) if fleet else self.open_fleet() as hosts:
-            readings = await survey(self.design, hosts)
+            readings = await survey(self.design, hosts, layout)
             return derive_status(self.design, await with_root_causes(self.design, hosts, values, readings, thorough))
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:

@@ -22,12 +22,14 @@ from holdfast.core.contract.probes import (
 )
 from holdfast.core.contract.warnings import Code
 from holdfast.core.design.design import Design
+from holdfast.core.design.layout import Layout
 from holdfast.core.errors import RunError, UnreachableError
 from holdfast.core.manifest import is_on_servers, serialize_for_look
 from holdfast.core.plan.plan import HostState
 from holdfast.core.preflight.system import explain_failure
 from holdfast.core.service.requests import LOOK, OBSERVE, SURVEY, LookRequest, ObserveRequest, SurveyRequest
 from holdfast.core.status.status import unreachable_readings, with_warning
+from holdfast.core.status.unapplied import NOT_APPLIED_READING, find_backlog
 from holdfast.ssh.connection import Wire, WireError
 
 OUTDATED_WARNING = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
@@ -172,9 +174,13 @@ def _merge_with_unreachable(
     return readings
 
 
-async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
-    """Return the readings of all members like `observe`, and also check their units and releases."""
+async def survey(design: Design, fleet: Fleet, layout: Layout | None = None) -> dict[Member, Reading]:
+    """Return the readings of all members like `observe`, and also check their units and releases.
+
+    With the ``layout`` of the last apply, members that were added since then are marked as not applied yet.
+    """
     in_use: dict[tuple[Member, str], bool] = {}
+    unapplied: set[Member] = set()
 
     async def survey_host(host: str, wire: Wire) -> dict[Member, Reading]:
         members = design.members_on(host)
@@ -187,10 +193,11 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
         request = SurveyRequest(probes=probes_to_run(design, members), packages=packages, archives=beside_by_path)
         answer = await agent.ask(wire, SURVEY, request)
         readings = readings_of(design, members, answer["probes"])
+        backlog = find_backlog(units, answer.get("installed", {}), design.digest, layout)
         for member, member_units in units.items():
             if member_units.keys() & answer["outdated"].keys():
                 readings[member] = with_warning(readings[member], Code.RESTART_NEEDED, OUTDATED_WARNING)
-            stopped_units = [name for name in member_units if name in answer["stopped_units"]]
+            stopped_units = [name for name in member_units if name in set(answer["stopped_units"]) - backlog.units]
             if stopped_units and readings[member].state is State.OK:
                 # The probes can pass although a unit is stopped: a timer, for instance.
                 readings[member] = replace(
@@ -202,10 +209,12 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
             file_check = answer["archives"].get(part.path, {})
             readings[member] = with_release_check(readings[member], part.path, file_check)
             in_use[member, part.path] = file_check.get("in_use", True)
+        unapplied.update(backlog.members)
         return readings
 
     answers, failures = await run_on_hosts(fleet, survey_host)
-    return mark_outdated_members(_merge_with_unreachable(design, fleet, answers.values(), failures), in_use)
+    readings = mark_outdated_members(_merge_with_unreachable(design, fleet, answers.values(), failures), in_use)
+    return readings | dict.fromkeys(unapplied, NOT_APPLIED_READING)
 
 
 def mark_outdated_members(

@@ -45,6 +45,8 @@ class State(StrEnum):
     UNKNOWN = "unknown"
 
 
+# The value of `Reading.facts` for a member that no apply has installed yet.
+NOT_APPLIED = {"member": "not applied"}
 # From least to most severe.
 SEVERITY = (State.OK, State.STARTING, State.DEGRADED, State.UNKNOWN, State.DOWN)
 # Commands that base a decision on a reading multiply the probe's timeout by this factor. `holdfast status` does not,
@@ -124,6 +126,8 @@ class Reading:
     @property
     def state_label(self) -> str:
         """The state as it is shown."""
+        if self.facts == NOT_APPLIED:
+            return "not applied"
         return self.state.value if self.available else "unavailable"
 
 

@@ -8,13 +8,15 @@ from holdfast.core.service.processes import NoAnswerError
 from holdfast.core.service.protocol import Data
 from holdfast.core.service.requests import SurveyRequest
 from holdfast.host.files import UnsafePathError
+from holdfast.host.ledger import read_ledger
 from holdfast.host.probe_runner import ForkedCall
 
 
 def answer(request: SurveyRequest) -> Data:
     """Return probe answers by key, the units that are outdated or unexpectedly stopped, and the archives' states.
 
-    If systemd does not answer, ``units_error`` gives the reason. The probe answers are still valid then.
+    ``installed`` is a summary of the ledger. If systemd does not answer, ``units_error`` gives the reason. The probe
+    answers are still valid then.
     """
     probing = ForkedCall(lambda: observe.answer({"probes": request["probes"]}))
     archives = read_archive_states(request["archives"])
@@ -22,7 +24,17 @@ def answer(request: SurveyRequest) -> Data:
         unit_states = units.check_units(request["packages"])
     except NoAnswerError as error:
         unit_states = {"outdated": {}, "stopped_units": [], "units_error": str(error)}
-    return {"probes": probing.wait_for_result(), "archives": archives} | unit_states
+    return {"probes": probing.wait_for_result(), "archives": archives, "installed": read_installed()} | unit_states
+
+
+def read_installed() -> Data:
+    """Return the last design that was applied, and the members and units in the ledger; {} if it is unreadable."""
+    try:
+        ledger = read_ledger()
+    except (OSError, ValueError):
+        return {}
+    members = {entry["member"] for entry in ledger["files"].values()}
+    return {"design": ledger["design"], "members": sorted(members), "units": sorted(ledger["units"])}
 
 
 def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:

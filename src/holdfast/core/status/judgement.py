@@ -4,13 +4,13 @@ Servers import this module, so it uses only the standard library.
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 from holdfast.common.grouping import group_by_key
 from holdfast.common.text import capitalize_first, join_names
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import Reading, State
+from holdfast.core.contract.probes import NOT_APPLIED, Reading, State
 from holdfast.core.contract.warnings import DEGRADING_CODES
 
 HEALTHY = "healthy"
@@ -36,7 +36,8 @@ NOT_KNOWN = Headline("grey", "It is not known whether customers are served")
 class Judgement:
     """What is known of a site, and what follows from that.
 
-    - ``readings``: those of all members of the design. ``vital`` names the components that customers depend on.
+    - ``readings``: those of all members of the design; see `leave_out_unapplied`. ``vital`` names the components
+      that customers depend on.
     - ``violations``: a sentence for each broken safety rule, such as two leaders.
     - ``lacks_holder``: whether there is a floating address that no host is known to hold.
     - ``applications``: the `Traffic.state` of each application that has visitors, or `UNKNOWN`.
@@ -119,6 +120,21 @@ class Judgement:
             return f"{_list_with_verb(silent, 'does', 'do', 'host')} not answer"
         sick = {member.host for member, reading in self.readings.items() if is_sick(reading)}
         return f"{_list_with_verb(sick, 'needs', 'need', 'host')} attention" if sick else ""
+
+
+def leave_out_unapplied(readings: Mapping[Member, Reading]) -> dict[Member, Reading]:
+    """Return the readings that count for the verdict.
+
+    If a component has no installed member that answers, it may be just as new on the silent hosts. So it is unknown
+    there, and not down.
+    """
+    applied = {member: reading for member, reading in readings.items() if reading.facts != NOT_APPLIED}
+    answering = {member.component for member, reading in applied.items() if reading.facts != UNREACHABLE}
+    new_components = {member.component for member in readings.keys() - applied.keys()} - answering
+    return {
+        member: replace(reading, state=State.UNKNOWN) if member.component in new_components else reading
+        for member, reading in applied.items()
+    }
 
 
 def is_sick(reading: Reading) -> bool:

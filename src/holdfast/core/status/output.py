@@ -16,7 +16,7 @@ from holdfast.common.text import clean, counted, format_list, plural, unique
 from holdfast.core.contract.hooks.modes import MODE_FACT_PREFIX, Mode
 from holdfast.core.contract.hooks.traffic import Traffic, Trouble
 from holdfast.core.contract.member import Member
-from holdfast.core.contract.probes import APPLY_REMEDY, IMAGE_BASE_FACT, Reading, State
+from holdfast.core.contract.probes import APPLY_REMEDY, IMAGE_BASE_FACT, NOT_APPLIED, Reading, State
 from holdfast.core.status.judgement import HEALTHY
 from holdfast.core.status.remedies import (
     REASON_CODES,
@@ -73,13 +73,20 @@ class StatusView:
 
 def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
-    lines = [*_violation_lines(status.violations), *_problem_lines(list_problems(status))]
+    lines = [*_violation_lines(status.violations), *_problem_lines(list_problems(status)), *_unapplied_lines(status)]
     are_visitors_affected = any(application.shared_troubles or application.problems for application in status.traffic)
     if are_visitors_affected:
         lines.append(remedy_line(_DIAGNOSE_HINT))
     elif status.health != HEALTHY:
         lines.append(remedy_line(_RUNBOOK_HINT))
     return tuple(lines)
+
+
+def _unapplied_lines(status: Status) -> Iterator[Line]:
+    if names := [member.name for member, reading in status.members if reading.facts == NOT_APPLIED]:
+        yield BLANK
+        yield make_line(("not applied yet", "bold"), f": {format_list(names, limit=6)}", hang=2)
+        yield remedy_line(f"they do not count until {APPLY_REMEDY} has installed them")
 
 
 def headline(status: Status) -> Line:
@@ -128,7 +135,7 @@ def _member_cell(reading: Reading | None) -> Text:
         label = reading.role
         style = "bold" if reading.role in LEADING_ROLES else ""
     else:
-        label = "" if reading.state is State.OK else reading.state.value
+        label = "" if reading.state is State.OK else reading.state_label
         style = marker.style
     return Text.assemble(marker, (f" {label}", style))
 
@@ -176,7 +183,8 @@ def _role_text(role: str, hosts: list[str]) -> Text:
 
 def list_problems(status: Status) -> tuple[Problem, ...]:
     """Return the problems, most urgent first. The members of an unreachable host are reported as one problem."""
-    by_host = group_by_key((member.host, (member, reading)) for member, reading in status.members)
+    applied = ((member, reading) for member, reading in status.members if reading.facts != NOT_APPLIED)
+    by_host = group_by_key((member.host, (member, reading)) for member, reading in applied)
     all_problems = [
         problem for host, readings in sorted(by_host.items()) for problem in _problems_on(host, dict(readings))
     ]
@@ -200,7 +208,7 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
 
         all_problems = [replace(problem, remedy=adapt_remedy(problem)) for problem in all_problems]
     all_problems += _list_degrading_warnings(status)
-    if not all_problems and status.vip and not status.vip_holder:
+    if not all_problems and status.vip and not status.vip_holder and status.health != HEALTHY:
         remedy = "holdfast logs --app keepalived --since 15m"
         all_problems.append(Problem(status.vip, State.DEGRADED, "no host holds this floating address", remedy))
     return tuple(sorted(all_problems, key=lambda problem: urgency_key(problem.state), reverse=True))

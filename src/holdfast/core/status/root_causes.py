@@ -16,7 +16,7 @@ from holdfast.core.contract.hooks.diagnosis import DECISIVE, SICK_SERVICE, Lead,
 from holdfast.core.contract.hooks.inspection import Stage
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Directory, File, Package, Program, Unit, User, key_of
-from holdfast.core.contract.probes import FENCED_FACT, Reading, State
+from holdfast.core.contract.probes import FENCED_FACT, NOT_APPLIED, Reading, State
 from holdfast.core.contract.warnings import Code
 from holdfast.core.design.design import Design
 from holdfast.core.fleet import Fleet, probes_of, run_on_hosts
@@ -75,7 +75,7 @@ async def with_root_causes(
     unhealthy = {
         member
         for member, reading in readings.items()
-        if reading.state in UNHEALTHY_STATES and member.host in fleet.wires
+        if reading.state in UNHEALTHY_STATES and member.host in fleet.wires and reading.facts != NOT_APPLIED
     }
     if not unhealthy and not thorough:
         return dict(readings)

@@ -23,7 +23,16 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import NEXT_PATCH_FACT, Reading, State
 from holdfast.core.contract.warnings import Code, by_code
 from holdfast.core.design.design import Design
-from holdfast.core.status.judgement import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, Judgement
+from holdfast.core.status.judgement import (
+    DEGRADED,
+    DOWN,
+    HEALTHY,
+    UNKNOWN,
+    UNREACHABLE,
+    UNSAFE,
+    Judgement,
+    leave_out_unapplied,
+)
 from holdfast.core.status.remedies import REASON_CODES
 
 # How long a caller waits for non-vital members to become healthy. A member is vital if customers depend on it.
@@ -120,7 +129,10 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
     )
     vip_holder = next((member.host for member, reading in all_readings.items() if reading.role == "holder"), "")
     vital = {name for name, component in design.components.items() if component.vital}
-    judgement = Judgement(all_readings, vital, violations, lacks_holder=bool(design.spec.edge.vip and not vip_holder))
+    applied = leave_out_unapplied(all_readings)
+    new_components = design.components.keys() - {member.component for member in applied}
+    is_vip_new = any("holder" in design.components[name].leading.roles for name in new_components)
+    judgement = Judgement(applied, vital, violations, bool(design.spec.edge.vip and not (vip_holder or is_vip_new)))
     return Status(
         cluster=design.spec.name,
         digest=design.digest,
