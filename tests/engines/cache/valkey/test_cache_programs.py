@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.core.contract.probes import Output
+from holdfast.engines.cache.valkey.readings import read_server
 from holdfast.engines.cache.valkey.service import flush, sentinel, server, switchover
 from holdfast.engines.cache.valkey.service.cache import Cache, CacheSettings
 from holdfast.host import commands
@@ -50,7 +52,7 @@ class Tool(Cache):
     def sentinel_fields(self, address: str) -> dict[str, str]:
         return self.sentinels.get(address, {})
 
-    def info(self, address: str) -> dict[str, str]:
+    def info(self, address: str, timeout_s: float = 0.7) -> dict[str, str]:
         return self.servers.get(address, {})
 
     def remember(self, primary: str, epoch: int, *more: str) -> None:
@@ -279,3 +281,28 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
         "10.5.0.2 DEL holdfast:leaving",
         "10.5.0.2 CONFIG SET replica-priority 100",
     ]
+
+
+def test_a_switchover_that_cannot_begin_resumes_writes_and_says_what_to_do(
+    tool: Tool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    said: list[str] = []
+
+    def ask(_address: str, _port: int, _user: str, *words: str, timeout_s: float = 0.7) -> str:
+        said.append(" ".join(words))
+        return "sentinel_tilt:0\nip\n10.5.0.2\nslave-priority\n1"
+
+    monkeypatch.setattr(tool, "ask", ask)
+    monkeypatch.setattr(switchover.time, "sleep", lambda _seconds: None)
+    monkeypatch.setattr("holdfast.host.waiting.polls", lambda *_: [0.0])
+    tool.servers["10.5.0.1"] = {"role": "master", "slave0": "ip=10.5.0.2,state=online,offset=90"}
+    with pytest.raises(HostError, match=r"4 attempts .* primary's offset.* Run the same command again"):
+        switchover.switch_over(tool)
+    assert said.count("CLIENT UNPAUSE") == 4
+    assert "SENTINEL FAILOVER cache" not in said
+
+
+@pytest.mark.parametrize(("seconds", "words"), [("-1", "10.5.0.2 yet"), ("7", "10.5.0.2 for 7 s")])
+def test_a_replica_that_was_never_connected_names_no_duration(seconds: str, words: str) -> None:
+    info = f"role:slave\nmaster_host:10.5.0.2\nmaster_link_status:down\nmaster_link_down_since_seconds:{seconds}\n"
+    assert read_server(Output(0, info)).reason == f"no connection to the primary {words}"

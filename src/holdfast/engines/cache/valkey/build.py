@@ -108,6 +108,7 @@ def switchover(context: Context, to_host: str) -> Task:
         reason="new connections wait until a replica has caught up and is promoted: nothing is lost",
         interruption="commands wait for about a second",
         pending=until_role_left(context.member, "primary"),
+        timeout_s=600.0,
     )
 
 

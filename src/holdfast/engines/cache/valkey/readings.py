@@ -91,8 +91,10 @@ def _read_replica(info: dict[str, str]) -> Reading:
         progress = _read_progress(info, "master_sync_read_bytes", "master_sync_total_bytes")
         return Reading(State.STARTING, REPLICA, f"it is copying the data of {primary}", facts, progress=progress)
     if info.get("master_link_status") != "up":
-        down_s = info.get("master_link_down_since_seconds", "?")
-        return Reading(State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {down_s} s", facts)
+        # Valkey says -1 if the replica has never been connected.
+        down_s = info.get("master_link_down_since_seconds", "")
+        duration = f"for {down_s} s" if down_s.isdigit() else "yet"
+        return Reading(State.DEGRADED, REPLICA, f"no connection to the primary {primary} {duration}", facts)
     if info.get("slave_priority") == "0":
         reason = "it cannot be promoted until it has saved its first copy of the data"
         return Reading(State.STARTING, REPLICA, reason, facts, progress=Progress())

@@ -114,11 +114,11 @@ class Cache:
         """The addresses of the servers on the other hosts."""
         return [address for address in self.settings.servers if address != self.settings.local_address]
 
-    def info(self, address: str) -> dict[str, str]:
+    def info(self, address: str, timeout_s: float = TIMEOUT_S) -> dict[str, str]:
         """Return the INFO fields of a server as a dictionary; an empty one when it does not answer."""
         try:
             sections = ("server", "replication", "persistence", "keyspace", "memory")
-            text = self.ask(address, self.settings.port, "probe", "INFO", *sections)
+            text = self.ask(address, self.settings.port, "probe", "INFO", *sections, timeout_s=timeout_s)
         except HostError:
             return {}
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)

@@ -7,23 +7,31 @@ from contextlib import suppress
 from functools import partial
 from itertools import pairwise
 
-from holdfast.host.errors import HostError
+from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import holds_within, polls, wait_until
 
-from .cache import Cache, query_all, read_cache
+from .cache import TIMEOUT_S, Cache, query_all, read_cache
 
 POLL_S = 0.05
 # The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
 ANSWER_TIMEOUT_S = 10.0
 # The sentinels promote the replica with the lowest priority number.
 PREFERRED_PRIORITY, DEFAULT_PRIORITY = "1", "100"
-MAX_PAUSE_MS = "5000"
+MAX_PAUSE_MS = 5000
+# The limits are short, because writes wait meanwhile. Each further attempt multiplies them by its factor.
+PATIENCE_FACTORS = (1, 2, 4, 8)
+# Between two attempts, the application catches up on its writes.
+RETRY_AFTER_S = 3.0
 # While this key exists, the routers' checks fail.
 LEAVING_KEY = "holdfast:leaving"
 # They notice it within the first time, and close their sessions within the second.
 NOTICE_S, CLOSE_S = 0.6, 1.0
 # A sentinel does not act for 30 s after its clock has jumped or its process has stalled (TILT mode).
 TILT_TIMEOUT_S = 35.0
+
+
+class NotReadyError(HostError):
+    """An attempt has timed out before any sentinel was told to fail over, so it is safe to repeat."""
 
 
 def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
@@ -60,11 +68,25 @@ def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
+    """Switch over, with more patience after each attempt for which the servers were too slow. Raises HostError."""
+    for patience in PATIENCE_FACTORS:
+        try:
+            return attempt_switchover(cache, target, patience)
+        except NotReadyError as error:
+            reason = str(error)
+            print(f"the switchover was called off: {reason}", flush=True)
+            time.sleep(RETRY_AFTER_S)
+    raise HostError(
+        f"{len(PATIENCE_FACTORS)} attempts were called off, the last one because it {reason}. Nothing was lost, and "
+        "the cache takes writes again. Run the same command again when the servers are less busy"
+    )
+
+
+def attempt_switchover(cache: Cache, target: str, patience: int) -> None:
     """Have the sentinels promote a replica, and make this host's server follow it. Raises HostError."""
     own_address, port = cache.settings.local_address, cache.settings.port
-    server_info = wait_until(
-        "this host's server to answer", lambda: cache.info(own_address), ANSWER_TIMEOUT_S, POLL_S
-    )
+    own_info = partial(cache.info, own_address, ANSWER_TIMEOUT_S)
+    server_info = wait_until("this host's server to answer", own_info, ANSWER_TIMEOUT_S, POLL_S)
     if server_info.get("role") != "master":
         print("this host is not the primary of the cache: no switchover is needed")
         return
@@ -75,12 +97,11 @@ def switch_over(cache: Cache, target: str = "") -> None:
     target = target or max(offsets, key=lambda address: offsets[address])
     sentinels = wait_until("a sentinel that can act", partial(find_acting_sentinels, cache), TILT_TIMEOUT_S, 0.5)
     try:
-        prefer_replica(cache, target)
-        send_clients_away(cache)
-        promote(cache, target, sentinels)
+        prepare_promotion(cache, target, patience)
+        promote(cache, target, sentinels, patience)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
-        readmit_clients(cache, target)
+        readmit_clients(cache, target, patience)
         reset_priority = ("CONFIG", "SET", "replica-priority", DEFAULT_PRIORITY)
         cache.ask(target, port, "operator", *reset_priority, timeout_s=ANSWER_TIMEOUT_S)
 
@@ -89,9 +110,7 @@ def switch_over(cache: Cache, target: str = "") -> None:
         return all(fields.get("ip") != own_address for fields in answers)
 
     wait_until("all sentinels to agree on the new primary", sentinels_agree, 20, POLL_S)
-    wait_until(
-        "this host to be a replica", lambda: cache.info(own_address).get("master_link_status") == "up", 20, POLL_S
-    )
+    wait_until("this host to be a replica", lambda: own_info().get("master_link_status") == "up", 20, POLL_S)
 
 
 def find_acting_sentinels(cache: Cache) -> list[str]:
@@ -102,64 +121,88 @@ def find_acting_sentinels(cache: Cache) -> list[str]:
 
     def is_acting(address: str) -> bool:
         with suppress(HostError):
-            return "sentinel_tilt:0" in cache.ask(address, cache.settings.sentinel_port, "probe", "INFO", "sentinel")
+            command, port = ("INFO", "sentinel"), cache.settings.sentinel_port
+            return "sentinel_tilt:0" in cache.ask(address, port, "probe", *command, timeout_s=ANSWER_TIMEOUT_S)
         return False
 
     addresses = [address for address, acts in query_all(is_acting, cache.settings.sentinels).items() if acts]
     return sorted(addresses, key=lambda address: address != cache.settings.local_address)
 
 
-def send_clients_away(cache: Cache) -> None:
+def send_clients_away(cache: Cache, patience: int) -> None:
     """Make the routers close their sessions and hold new ones, so that no write meets the pause and is then refused.
 
     The key expires, so the clients return even if this program is killed.
     """
-    ask = partial(cache.ask, cache.settings.local_address, cache.settings.port, "operator")
+    ask = partial(
+        cache.ask, cache.settings.local_address, cache.settings.port, "operator", timeout_s=TIMEOUT_S * patience
+    )
     # A primary that is full or busy is switched over all the same.
     with suppress(HostError):
-        ask("SET", LEAVING_KEY, "1", "PX", MAX_PAUSE_MS)
+        ask("SET", LEAVING_KEY, "1", "PX", str(MAX_PAUSE_MS * patience))
         time.sleep(NOTICE_S)
         holds_within(lambda: not re.search(r" user=(app|default) ", ask("CLIENT", "LIST")), CLOSE_S, POLL_S)
 
 
-def readmit_clients(cache: Cache, target: str) -> None:
+def readmit_clients(cache: Cache, target: str, patience: int) -> None:
     """Let the routers use the primary again: ``target`` as soon as a replica follows it, or else this server."""
-    for _ in polls(int(MAX_PAUSE_MS) / 1000, POLL_S):
+    for _ in polls(MAX_PAUSE_MS / 1000, POLL_S):
         for address in (target, cache.settings.local_address):
             with suppress(HostError):
-                cache.ask(address, cache.settings.port, "operator", "DEL", LEAVING_KEY)
+                cache.ask(
+                    address, cache.settings.port, "operator", "DEL", LEAVING_KEY, timeout_s=TIMEOUT_S * patience
+                )
                 return
 
 
-def promote(cache: Cache, target: str, sentinels: list[str]) -> None:
-    """Promote a replica while writes are paused, after it has received all writes accepted before the pause.
+def prepare_promotion(cache: Cache, target: str, patience: int) -> None:
+    """Pause writes, and wait until ``target`` has all that were accepted. Raises NotReadyError, HostError."""
+    own_address, pause_ms = cache.settings.local_address, MAX_PAUSE_MS * patience
+    info = partial(cache.info, timeout_s=TIMEOUT_S * patience)
+    try:
+        prefer_replica(cache, target)
+        send_clients_away(cache, patience)
+        paused_at_s = time.monotonic()
+        pause = ("CLIENT", "PAUSE", str(pause_ms), "WRITE")
+        cache.ask(own_address, cache.settings.port, "operator", *pause, timeout_s=ANSWER_TIMEOUT_S)
+        offset = wait_until(
+            "the primary's offset", lambda: info(own_address).get("master_repl_offset"), patience, POLL_S
+        )
+
+        # Query the replica directly, because the primary learns its offset only once a second.
+        def has_caught_up() -> bool:
+            return int(info(target).get("slave_repl_offset", 0)) >= int(offset)
+
+        wait_until(f"{target} to catch up", has_caught_up, 2 * patience, POLL_S)
+    except TimedOutError as error:
+        raise NotReadyError(str(error)) from None
+    # Writes that the primary accepted after the end of the pause would be lost.
+    if time.monotonic() - paused_at_s > pause_ms / 2000:
+        raise NotReadyError("left too little of the pause for the promotion")
+
+
+def promote(cache: Cache, target: str, sentinels: list[str], patience: int) -> None:
+    """Promote a replica while writes are paused. Raises HostError.
 
     The server's own FAILOVER command is not used, for two reasons. The primary learns the replicas' offsets only once
     a second, which stalled writes for 0.15 to 1.05 s in measurements. And the sentinels mistake the role change for a
     failure and promote again, which stalled writes for another 0.1 s.
     """
     own_address, port = cache.settings.local_address, cache.settings.port
-    cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", MAX_PAUSE_MS, "WRITE", timeout_s=ANSWER_TIMEOUT_S)
-    offset = int(
-        wait_until("the primary's offset", lambda: cache.info(own_address).get("master_repl_offset"), 1, POLL_S)
-    )
-    # Query the replica directly, because the primary learns its offset only once a second.
-    wait_until(
-        f"{target} to catch up", lambda: int(cache.info(target).get("slave_repl_offset", 0)) >= offset, 2, POLL_S
-    )
-    ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group)
-    wait_until(f"{target} to be promoted", lambda: cache.info(target).get("role") == "master", 4, POLL_S)
+    ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group, timeout_s=2 * patience)
+    target_info = partial(cache.info, target, TIMEOUT_S * patience)
+    wait_until(f"{target} to be promoted", lambda: target_info().get("role") == "master", 4 * patience, POLL_S)
     # Demote this server before the pause ends, so that it refuses the pending writes instead of losing them.
     cache.ask(own_address, port, "operator", "REPLICAOF", target, str(port), timeout_s=ANSWER_TIMEOUT_S)
     print(f"{target} is the primary of the cache now")
 
 
-def ask_any_sentinel(cache: Cache, sentinels: list[str], *command: str) -> str:
+def ask_any_sentinel(cache: Cache, sentinels: list[str], *command: str, timeout_s: float) -> str:
     """Send a command to each sentinel in turn until one accepts it. Raises the last HostError if none does."""
     last_error = HostError("there is no sentinel")
     for address in sentinels:
         try:
-            return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=2)
+            return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=timeout_s)
         except HostError as error:
             last_error = error
     raise last_error
