@@ -117,6 +117,7 @@ def early(tmp_path_factory):
         assert holds_within((folder / "storage/backups/early/state/current").exists, 90, 1)
         storage_copy = shutil.copytree(folder / "storage/backups", folder / "storage-copy")
         mark_as_lab(folder / ".holdfast")
+        cluster.file.write_text(cluster.file.read_text().replace("storage.hosts}", "storage.hosts, deletable: true}"))
         yield Early(cluster, storage_copy, post(cluster, "/digests"))
 
 

@@ -13,13 +13,13 @@ import pytest
 from holdfast.common.errors import Exit
 from holdfast.common.finding import Finding, Severity
 from holdfast.core.contract.hooks.backups import Backup, BackupListing
+from holdfast.core.contract.hooks.canary_result import Canary, Verdict
 from holdfast.core.contract.probes import Reading, State
 from holdfast.core.contract.warnings import Code
 from holdfast.core.fleet import expected_backups
 from holdfast.core.plan.plan import Plan
 from holdfast.core.status.status import Status, derive_status
 from holdfast.features.audit.tls import Endpoint, Handshake
-from holdfast.features.backup.canary_result import Canary, Verdict
 from holdfast.features.design_document.subject import RunRecord, Subject
 from holdfast.features.go_live.checklist import ITEMS, MAX_TEST_AGE, ChecklistFacts, evaluate_checklist
 from holdfast.state.history import RunSummary

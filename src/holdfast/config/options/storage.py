@@ -25,7 +25,7 @@ class OffsiteStorage(Section):
     deletable: bool = Field(
         default=False,
         description="Accepts that whoever takes over a server may be able to delete the backups in this storage. "
-        "Otherwise `holdfast backup check` fails unless it finds them protected.",
+        "Unless they are found protected, `holdfast status` is otherwise degraded, and `backup check` fails.",
     )
 
     @property

@@ -49,7 +49,7 @@ class Code(Enum):
 
     MAIL_STUCK = "mail has waited for over five minutes, because the mail service does not accept it"
     MAIL_REFUSED = "the mail service has permanently rejected mail"
-    MAIL_HELD = "an application has sent more mail than its limit allows, and the rest leaves at that rate"
+    MAIL_HELD = "an application has sent more mail than its limit allows, and the rest is held"
     MAIL_QUARANTINED = "mail could not be sent, and is kept until somebody sends or deletes it"
 
     EXPORT_FAILING = "logs or metrics do not reach an outside service"
@@ -91,6 +91,7 @@ class Code(Enum):
     BACKUP_INCOMPLETE = "backups of an application leave out a sparse file whose apparent size exceeds the whole disk"
     ARCHIVING_FAILING = "a repository is not receiving the database's WAL or binlog"
     RESTORE_TEST_FAILED = "a backup failed its restore test"
+    STORAGE_UNPROTECTED = "whoever takes over a server may be able to delete the off-site backups"
     DATA_QUARANTINED = "damaged files were moved aside, and the service runs without them"
 
 
@@ -106,6 +107,7 @@ DATA_AT_RISK_CODES = frozenset(
         Code.IMPORT_FAILING,
         Code.RESTORE_TEST_FAILED,
         Code.SETTINGS_DRIFT,
+        Code.STORAGE_UNPROTECTED,
         Code.TABLE_NOT_REPLICATED,
     }
 )

@@ -8,8 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.core.contract.warnings import Code, CodedWarning
-from holdfast.engines.backup.schedule import HOUR_S
+from holdfast.core.contract.hooks.canary_result import TRUSTED_FOR_S, Verdict
+from holdfast.core.contract.probes import Answer, Reading, State
+from holdfast.core.contract.warnings import Code, CodedWarning, by_code
+from holdfast.engines.backup.schedule import DAY_S, HOUR_S
 
 # A database's backup timer runs at least once a minute. It counts as stalled if it has not run for this long.
 STALLED_AFTER_S = 600.0
@@ -94,3 +96,25 @@ def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
         )
     reason = upload.get("why")
     return f"{repository} lacks the cluster's state, which holds the backup key: {reason}" if reason else ""
+
+
+def read_protection(answer: Answer) -> Reading:
+    """Warn of each of the ``storages`` that the ``results`` of its canary do not show to be protected.
+
+    The state stays OK, because no gate may wait for something that only the storage's owner can change.
+    """
+    warnings = []
+    for number, storage in answer["storages"].items():
+        result = answer["results"].get(number)
+        if not result:
+            why = "it has not been tried yet"
+        elif result["verdict"] != Verdict.PROTECTED:
+            why = result["why"]
+        elif abs(answer["now"] - result["at_s"]) > TRUSTED_FOR_S + DAY_S:
+            why = "it has not been tried for over a week"
+        else:
+            continue
+        warnings.append(
+            (Code.STORAGE_UNPROTECTED, f"{storage['location']} is not known to be safe from deletion: {why}")
+        )
+    return Reading(State.OK, warnings=by_code(warnings))

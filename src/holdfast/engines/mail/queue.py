@@ -5,6 +5,10 @@ from enum import StrEnum
 
 # The limits of the queue. They apply to each application on each host, and once more to its quarantine.
 MAX_MAILS, MAX_MIB, QUEUE_RETENTION_DAYS = 5000, 500, 14
+# The file with `mail.per_hour` for each application that may send.
+LIMITS_FILE = "/etc/exim4/limits.json"
+# The lock of an application's allowance, in the spool.
+LOCK_NAME = "allowance-{application}.lock"
 # The application name for mail from root. No layer can have this name, because layer names are in lower case.
 HOST_ITSELF = "ROOT"
 

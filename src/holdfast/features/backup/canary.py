@@ -1,7 +1,7 @@
 """Test whether an attacker with a server's keys could delete the off-site backups.
 
 A server writes a test file, the *canary*, beside the backups and tries to destroy it; see
-`features/backup/service/canary.py`.
+`host/canary.py`.
 """
 
 import asyncio
@@ -9,9 +9,12 @@ import asyncio
 from holdfast.config.options.storage import OffsiteStorage, offsite_folder_of, repositories
 from holdfast.core import agent
 from holdfast.core.cluster import Cluster
-from holdfast.features.backup.canary_result import Canary, Verdict
-from holdfast.features.backup.service.canary import CANARY, CanaryRequest
+from holdfast.core.contract.hooks.canary_result import Canary, Verdict
+from holdfast.core.service.protocol import Helper
+from holdfast.host.canary import CanaryRequest
 from holdfast.ssh.connection import Wire, WireError
+
+CANARY = Helper[CanaryRequest](CanaryRequest.__module__)
 
 
 async def try_canaries(cluster: Cluster) -> list[Canary]:

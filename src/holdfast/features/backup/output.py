@@ -11,7 +11,7 @@ from holdfast.common.grouping import group_by_key
 from holdfast.common.progress import format_decimal_size
 from holdfast.common.text import clean
 from holdfast.core.contract.hooks.backups import BackupListing
-from holdfast.features.backup.canary_result import Canary, Verdict
+from holdfast.core.contract.hooks.canary_result import Canary, Verdict
 
 _COLUMN_TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
 _VERDICT_MESSAGES = {

@@ -12,6 +12,7 @@ from holdfast.common.finding import Severity
 from holdfast.common.text import counted, format_list, unique
 from holdfast.common.verdict import Verdict
 from holdfast.config.options import ssh
+from holdfast.core.contract.hooks import canary_result
 from holdfast.core.contract.hooks.backups import BackupListing
 from holdfast.core.contract.hooks.monitoring import MonitoringOptions
 from holdfast.core.plan.plan import Plan
@@ -19,7 +20,6 @@ from holdfast.core.status.judgement import HEALTHY, UNKNOWN
 from holdfast.core.status.status import Status, summarize_problems
 from holdfast.engines.backup.status import OVERDUE_AFTER_S
 from holdfast.features.audit import tls
-from holdfast.features.backup import canary_result
 from holdfast.features.design_document.subject import RunRecord, Subject
 
 # Tests older than this no longer count as evidence.

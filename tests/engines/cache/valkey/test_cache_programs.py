@@ -296,7 +296,7 @@ def test_a_switchover_that_cannot_begin_resumes_writes_and_says_what_to_do(
     monkeypatch.setattr(switchover.time, "sleep", lambda _seconds: None)
     monkeypatch.setattr("holdfast.host.waiting.polls", lambda *_: [0.0])
     tool.servers["10.5.0.1"] = {"role": "master", "slave0": "ip=10.5.0.2,state=online,offset=90"}
-    with pytest.raises(HostError, match=r"4 attempts .* primary's offset.* Run the same command again"):
+    with pytest.raises(HostError, match=r"all attempts .* primary's offset.* Run the same command again"):
         switchover.switch_over(tool)
     assert said.count("CLIENT UNPAUSE") == 4
     assert "SENTINEL FAILOVER cache" not in said

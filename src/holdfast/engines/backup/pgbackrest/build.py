@@ -31,6 +31,7 @@ from holdfast.core.contract.templates import render
 from holdfast.core.contract.tls_files import tls_files
 from holdfast.engines.backup.pgbackrest.spec import repositories_served, wal_database_hosts
 from holdfast.engines.backup.pgbackrest.storage import storage_settings
+from holdfast.engines.backup.protection import protection_parts
 from holdfast.engines.backup.schedule import restore_test_calendar
 
 PORT = 8432
@@ -85,6 +86,7 @@ def build(context: Context) -> tuple[Part, ...]:
     if not databases:
         return ()
     user = databases[0].offer.terms.system_user
+    served_repositories = repositories_served(context.spec, context.layer, context.host.name)
     return (
         Package("pgbackrest"),
         Package("python3"),
@@ -99,6 +101,7 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher_file(PROGRAM, "pgbackrest"),
         *_build_units(context, user),
         *_build_restore_tests(context, databases, user),
+        *protection_parts(context.spec, "pgbackrest", served_repositories, TLS, user),
     )
 
 

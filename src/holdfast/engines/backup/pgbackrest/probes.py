@@ -20,6 +20,7 @@ from holdfast.engines.backup.pgbackrest.build import (
 )
 from holdfast.engines.backup.pgbackrest.readings import read_backup
 from holdfast.engines.backup.pgbackrest.spec import repositories_served
+from holdfast.engines.backup.protection import protection_probes
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -46,7 +47,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         read_backup, locations={str(repository.number): repository.location for repository in served_repositories}
     )
     units = (SERVER_UNIT, UPKEEP_UNIT) if served_repositories else (SERVER_UNIT,)
-    return (Probe("backup", collector, reader, units),)
+    return (Probe("backup", collector, reader, units), *protection_probes("pgbackrest", served_repositories))
 
 
 def _collector_paths(context: Context, database: str, data_folder: str) -> dict[str, object]:

@@ -135,7 +135,8 @@ def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
     for offsite in filter(None, (repository.offsite for repository in repositories(spec, layer))):
         if "deletable" not in offsite.model_fields_set:
             change = f"{offsite.location} must protect its backups from deletion"
-            yield NewDefault(change, "otherwise holdfast backup check fails", "deletable: true among its options")
+            effect = "otherwise holdfast status is degraded, and holdfast backup check fails"
+            yield NewDefault(change, effect, "deletable: true among its options", since=(2, 1))
 
 
 def credential_files(layer: Layer) -> Mapping[str, str]:

@@ -27,6 +27,7 @@ from holdfast.core.contract.parts import (
 from holdfast.core.contract.programs import LIBRARY, launcher_file
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
+from holdfast.engines.backup.protection import protection_parts
 from holdfast.engines.backup.restic.spec import (
     accessible_applications,
     accessible_databases,
@@ -154,6 +155,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(part for endpoint in served_endpoints for part in _server_parts(endpoint, context.host.address)),
         *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT, layers=layers),
         *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
+        *protection_parts(context.spec, "restic", maintained_repositories(context), FOLDER, "root"),
         *_adoption_steps(context),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )

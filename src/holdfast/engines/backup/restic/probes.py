@@ -5,9 +5,10 @@ from functools import partial
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.hooks.backups import STATE_FOLDER
 from holdfast.core.contract.probes import Probe, own_collector
+from holdfast.engines.backup.protection import protection_probes
 from holdfast.engines.backup.restic.build import MAINTENANCE_UNIT, STATE_UNIT
 from holdfast.engines.backup.restic.readings import read_files
-from holdfast.engines.backup.restic.spec import layers_with_files, state_storages
+from holdfast.engines.backup.restic.spec import layers_with_files, maintained_repositories, state_storages
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -18,4 +19,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     )
     collector = own_collector(__package__, folder="/var/lib/restic", state_folder=STATE_FOLDER)
     units = (MAINTENANCE_UNIT, STATE_UNIT) if storages else (MAINTENANCE_UNIT,)
-    return (Probe("files", collector, parser, units=units),)
+    return (
+        Probe("files", collector, parser, units=units),
+        *protection_probes("restic", maintained_repositories(context)),
+    )

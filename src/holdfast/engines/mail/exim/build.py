@@ -23,8 +23,7 @@ from holdfast.core.contract.parts import (
 )
 from holdfast.core.contract.programs import LIBRARY, launcher_file
 from holdfast.core.contract.templates import MANAGED_HEADER, render
-from holdfast.engines.mail.exim.service.allowance import LIMITS_FILE, lock_file
-from holdfast.engines.mail.queue import HOST_ITSELF, MAX_MAILS, MAX_MIB
+from holdfast.engines.mail.queue import HOST_ITSELF, LIMITS_FILE, LOCK_NAME, MAX_MAILS, MAX_MIB
 from holdfast.engines.mail.senders import PROGRAM, mail_mode_of, sender_domains
 
 USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
@@ -65,7 +64,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_privilege_removal_steps(),
         *(_account_parts(service) if service else ()),
         File(f"{FOLDER}/sender-domains", _render_sender_table(context.spec)),
-        File(str(LIMITS_FILE), _render_limits(context.spec)),
+        File(LIMITS_FILE, _render_limits(context.spec)),
         launcher_file(ALLOWANCE_PROGRAM, "exim allowance"),
         File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
         # Exim runs this script for each mail, so adding or removing an application needs no restart.
@@ -117,7 +116,7 @@ def _render_configuration(context: Context) -> str:
         implicit_tls=service_port == IMPLICIT_TLS_PORT,
         admit=ADMISSION_SCRIPT,
         allowance=ALLOWANCE_PROGRAM,
-        lock_file=lock_file,
+        lock_name=LOCK_NAME.format(application="$acl_m_app"),
         folder=FOLDER,
         host_itself=HOST_ITSELF,
     )

@@ -19,9 +19,9 @@ ANSWER_TIMEOUT_S = 10.0
 PREFERRED_PRIORITY, DEFAULT_PRIORITY = "1", "100"
 MAX_PAUSE_MS = 5000
 # The limits are short, because writes wait meanwhile. Each further attempt multiplies them by its factor.
-PATIENCE_FACTORS = (1, 2, 4, 8)
+TIMEOUT_FACTORS = (1, 2, 4, 8)
 # Between two attempts, the application catches up on its writes.
-RETRY_AFTER_S = 3.0
+RETRY_AFTER_S, RETRY_FOR_S = 3.0, 300.0
 # While this key exists, the routers' checks fail.
 LEAVING_KEY = "holdfast:leaving"
 # They notice it within the first time, and close their sessions within the second.
@@ -68,21 +68,20 @@ def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
-    """Switch over, with more patience after each attempt for which the servers were too slow. Raises HostError."""
-    for patience in PATIENCE_FACTORS:
+    """Switch over, with longer timeouts after each attempt for which the servers were too slow. Raises HostError."""
+    for timeout_factor, _ in zip(TIMEOUT_FACTORS, polls(RETRY_FOR_S, RETRY_AFTER_S), strict=False):
         try:
-            return attempt_switchover(cache, target, patience)
+            return attempt_switchover(cache, target, timeout_factor)
         except NotReadyError as error:
             reason = str(error)
             print(f"the switchover was called off: {reason}", flush=True)
-            time.sleep(RETRY_AFTER_S)
     raise HostError(
-        f"{len(PATIENCE_FACTORS)} attempts were called off, the last one because it {reason}. Nothing was lost, and "
+        f"all attempts were called off, the last one because it {reason}. Nothing was lost, and "
         "the cache takes writes again. Run the same command again when the servers are less busy"
     )
 
 
-def attempt_switchover(cache: Cache, target: str, patience: int) -> None:
+def attempt_switchover(cache: Cache, target: str, timeout_factor: int) -> None:
     """Have the sentinels promote a replica, and make this host's server follow it. Raises HostError."""
     own_address, port = cache.settings.local_address, cache.settings.port
     own_info = partial(cache.info, own_address, ANSWER_TIMEOUT_S)
@@ -97,11 +96,11 @@ def attempt_switchover(cache: Cache, target: str, patience: int) -> None:
     target = target or max(offsets, key=lambda address: offsets[address])
     sentinels = wait_until("a sentinel that can act", partial(find_acting_sentinels, cache), TILT_TIMEOUT_S, 0.5)
     try:
-        prepare_promotion(cache, target, patience)
-        promote(cache, target, sentinels, patience)
+        prepare_promotion(cache, target, timeout_factor)
+        promote(cache, target, sentinels, timeout_factor)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
-        readmit_clients(cache, target, patience)
+        readmit_clients(cache, target, timeout_factor)
         reset_priority = ("CONFIG", "SET", "replica-priority", DEFAULT_PRIORITY)
         cache.ask(target, port, "operator", *reset_priority, timeout_s=ANSWER_TIMEOUT_S)
 
@@ -129,51 +128,51 @@ def find_acting_sentinels(cache: Cache) -> list[str]:
     return sorted(addresses, key=lambda address: address != cache.settings.local_address)
 
 
-def send_clients_away(cache: Cache, patience: int) -> None:
+def send_clients_away(cache: Cache, timeout_factor: int) -> None:
     """Make the routers close their sessions and hold new ones, so that no write meets the pause and is then refused.
 
     The key expires, so the clients return even if this program is killed.
     """
     ask = partial(
-        cache.ask, cache.settings.local_address, cache.settings.port, "operator", timeout_s=TIMEOUT_S * patience
+        cache.ask, cache.settings.local_address, cache.settings.port, "operator", timeout_s=TIMEOUT_S * timeout_factor
     )
     # A primary that is full or busy is switched over all the same.
     with suppress(HostError):
-        ask("SET", LEAVING_KEY, "1", "PX", str(MAX_PAUSE_MS * patience))
+        ask("SET", LEAVING_KEY, "1", "PX", str(MAX_PAUSE_MS * timeout_factor))
         time.sleep(NOTICE_S)
         holds_within(lambda: not re.search(r" user=(app|default) ", ask("CLIENT", "LIST")), CLOSE_S, POLL_S)
 
 
-def readmit_clients(cache: Cache, target: str, patience: int) -> None:
+def readmit_clients(cache: Cache, target: str, timeout_factor: int) -> None:
     """Let the routers use the primary again: ``target`` as soon as a replica follows it, or else this server."""
     for _ in polls(MAX_PAUSE_MS / 1000, POLL_S):
         for address in (target, cache.settings.local_address):
             with suppress(HostError):
                 cache.ask(
-                    address, cache.settings.port, "operator", "DEL", LEAVING_KEY, timeout_s=TIMEOUT_S * patience
+                    address, cache.settings.port, "operator", "DEL", LEAVING_KEY, timeout_s=TIMEOUT_S * timeout_factor
                 )
                 return
 
 
-def prepare_promotion(cache: Cache, target: str, patience: int) -> None:
+def prepare_promotion(cache: Cache, target: str, timeout_factor: int) -> None:
     """Pause writes, and wait until ``target`` has all that were accepted. Raises NotReadyError, HostError."""
-    own_address, pause_ms = cache.settings.local_address, MAX_PAUSE_MS * patience
-    info = partial(cache.info, timeout_s=TIMEOUT_S * patience)
+    own_address, pause_ms = cache.settings.local_address, MAX_PAUSE_MS * timeout_factor
+    info = partial(cache.info, timeout_s=TIMEOUT_S * timeout_factor)
     try:
         prefer_replica(cache, target)
-        send_clients_away(cache, patience)
+        send_clients_away(cache, timeout_factor)
         paused_at_s = time.monotonic()
         pause = ("CLIENT", "PAUSE", str(pause_ms), "WRITE")
         cache.ask(own_address, cache.settings.port, "operator", *pause, timeout_s=ANSWER_TIMEOUT_S)
         offset = wait_until(
-            "the primary's offset", lambda: info(own_address).get("master_repl_offset"), patience, POLL_S
+            "the primary's offset", lambda: info(own_address).get("master_repl_offset"), timeout_factor, POLL_S
         )
 
         # Query the replica directly, because the primary learns its offset only once a second.
         def has_caught_up() -> bool:
             return int(info(target).get("slave_repl_offset", 0)) >= int(offset)
 
-        wait_until(f"{target} to catch up", has_caught_up, 2 * patience, POLL_S)
+        wait_until(f"{target} to catch up", has_caught_up, 2 * timeout_factor, POLL_S)
     except TimedOutError as error:
         raise NotReadyError(str(error)) from None
     # Writes that the primary accepted after the end of the pause would be lost.
@@ -181,7 +180,7 @@ def prepare_promotion(cache: Cache, target: str, patience: int) -> None:
         raise NotReadyError("left too little of the pause for the promotion")
 
 
-def promote(cache: Cache, target: str, sentinels: list[str], patience: int) -> None:
+def promote(cache: Cache, target: str, sentinels: list[str], timeout_factor: int) -> None:
     """Promote a replica while writes are paused. Raises HostError.
 
     The server's own FAILOVER command is not used, for two reasons. The primary learns the replicas' offsets only once
@@ -189,9 +188,9 @@ def promote(cache: Cache, target: str, sentinels: list[str], patience: int) -> N
     failure and promote again, which stalled writes for another 0.1 s.
     """
     own_address, port = cache.settings.local_address, cache.settings.port
-    ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group, timeout_s=2 * patience)
-    target_info = partial(cache.info, target, TIMEOUT_S * patience)
-    wait_until(f"{target} to be promoted", lambda: target_info().get("role") == "master", 4 * patience, POLL_S)
+    ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group, timeout_s=2 * timeout_factor)
+    target_info = partial(cache.info, target, TIMEOUT_S * timeout_factor)
+    wait_until(f"{target} to be promoted", lambda: target_info().get("role") == "master", 4 * timeout_factor, POLL_S)
     # Demote this server before the pause ends, so that it refuses the pending writes instead of losing them.
     cache.ask(own_address, port, "operator", "REPLICAOF", target, str(port), timeout_s=ANSWER_TIMEOUT_S)
     print(f"{target} is the primary of the cache now")

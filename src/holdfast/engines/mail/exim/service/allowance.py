@@ -9,11 +9,10 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from holdfast.engines.mail.queue import LIMITS_FILE, LOCK_NAME
 from holdfast.host import records
 
 SPOOL = Path("/var/spool/exim4")
-# `mail.per_hour` for each application that may send.
-LIMITS_FILE = Path("/etc/exim4/limits.json")
 # While mail is held, new mail may save up this part of the hourly limit.
 RESERVE_FRACTION = 0.1
 
@@ -46,12 +45,12 @@ class Allowance:
 
 def read_limits() -> dict[str, int]:
     """Return the hourly limit of each application that may send."""
-    return records.read_or(dict[str, int], LIMITS_FILE, {})
+    return records.read_or(dict[str, int], Path(LIMITS_FILE), {})
 
 
 def lock_file(application: str) -> Path:
     """Return the file that must be locked from reading an allowance until writing it."""
-    return SPOOL / f"allowance-{application}.lock"
+    return SPOOL / LOCK_NAME.format(application=application)
 
 
 def read_allowance(application: str, per_hour: int) -> Allowance:

@@ -3,6 +3,9 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+# A protected storage is tried again after this time; any other one each hour.
+TRUSTED_FOR_S = 7 * 86400
+
 
 class Verdict(StrEnum):
     """The outcome of a canary test.
@@ -14,6 +17,16 @@ class Verdict(StrEnum):
     LOCKED = "locked"
     PROTECTED = "protected"
     UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class CanaryRecord:
+    """A server's last test of a storage, at the Unix time ``at_s``. ``digest`` covers the settings and the keys."""
+
+    verdict: Verdict
+    why: str
+    at_s: float
+    digest: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,14 +20,14 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple, TypedDict
 from urllib.parse import quote
 
-from holdfast.core.service.protocol import Data, Helper
-from holdfast.features.backup.canary_result import Verdict
+from holdfast.core.contract.hooks.canary_result import Verdict
 from holdfast.host import commands
+from holdfast.host.collectors import Data
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import retry_call
 
 TIMEOUT_S = 30.0
-CONTENT = b"Written by holdfast backup check. You may delete it.\n"
+CONTENT = b"Written by Holdfast as a test. You may delete it.\n"
 # R2 accepts one write per second to an object.
 RETRY_INTERVAL_S = 1.5
 # The error codes of R2 and OSS for a lock that covers a whole bucket, which has no versions.
@@ -47,9 +47,6 @@ class CanaryRequest(TypedDict):
     storage: Data
     folder: str
     keys: str
-
-
-CANARY = Helper[CanaryRequest](__name__)
 
 
 def answer(request: CanaryRequest) -> Data:

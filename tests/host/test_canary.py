@@ -13,9 +13,18 @@ import pytest
 from ruamel.yaml import YAML
 
 from holdfast.config.options.storage import S3, Sftp
+from holdfast.core.contract.parts import Unit
+from holdfast.core.contract.probes import State
+from holdfast.core.contract.warnings import Code
+from holdfast.core.fleet import probes_of
 from holdfast.core.service.protocol import Data
-from holdfast.features.backup.service.canary import answer
+from holdfast.core.status.judgement import is_sick
+from holdfast.engines.backup.status import read_protection
+from holdfast.host.canary import answer
+from holdfast.host.collectors import read_host_state
 from holdfast.host.errors import HostError
+from holdfast.host.protection import try_due_canaries
+from tests.support.cluster_files import build_design, cluster_file
 from tests.support.lab.storage import LIMITED, USER, Throttle, make_certificate, s3_proxy, s3_storage, sftp_storage
 
 pytestmark = pytest.mark.slow
@@ -129,3 +138,45 @@ def test_a_directory(server: type[asyncssh.SFTPServer], tmp_path: Path) -> None:
         with pytest.raises(HostError):
             answer(request)
     assert backup.read_text() == "precious"
+
+
+@pytest.mark.skipif(not shutil.which("sftp"), reason="no sftp on this computer")
+@pytest.mark.parametrize("server", [asyncssh.SFTPServer, WriteOnce])
+def test_only_a_recent_proof_keeps_the_status_healthy(server: type[asyncssh.SFTPServer], tmp_path: Path) -> None:
+    silent, paths = Event(), {name: str(tmp_path / name) for name in ("storages", "results")}
+
+    def warning(days_later: int = 0) -> str:
+        state = read_host_state(documents=paths)
+        reading = read_protection(state | {"now": state["now"] + days_later * 86400})
+        assert (reading.state, is_sick(reading)) == (State.OK, bool(reading.warnings)), "gates see only the state"
+        return reading.warnings.get(Code.STORAGE_UNPROTECTED, "")
+
+    with sftp_storage("127.0.0.1", tmp_path / "data", tmp_path, silent, server) as place:
+        storages = {1: {"location": "sftp:box", "request": request_for(place, tmp_path)}}
+        (tmp_path / "storages").write_text(json.dumps(storages))
+        assert "not been tried yet" in warning()
+        try_due_canaries(*paths.values())
+        if server is not WriteOnce:
+            assert "the canary was deleted" in warning()
+            return
+        silent.set()
+        try_due_canaries(*paths.values())
+        assert (warning(), "over a week" in warning(days_later=9)) == ("", True)
+        # Another key may have other rights, and a storage that does not answer proves nothing.
+        with (tmp_path / "1.key").open("a") as key:
+            key.write("\n")
+        try_due_canaries(*paths.values())
+        assert "sftp:box is not known to be safe" in warning()
+
+
+@pytest.mark.parametrize(("database", "engine"), [("postgres", "pgbackrest"), ("galera", "restic")])
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_one_host_tries_a_storage_unless_the_risk_is_accepted(database: str, engine: str, is_accepted: bool) -> None:
+    storage = f"{{endpoint: s3.example.org, bucket: shop, access_key: me, secret_key: k, deletable: {is_accepted}}}"
+    design = build_design(cluster_file(f"database: {{engine: {database}}}, backup: {{to: [{{s3: {storage}}}]}}"))
+    parts = ((member, part) for member in design.members for part in design.parts[member])
+    timers = [member for member, part in parts if isinstance(part, Unit) and "canary" in part.name]
+    probed = [
+        member for member in design.members if "protection" in (each.name for each in probes_of(design, member))
+    ]
+    assert (timers, [member.component for member in timers]) == (probed, [] if is_accepted else [engine])

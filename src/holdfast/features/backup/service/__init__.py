@@ -1,1 +1,0 @@
-"""The test, run on a server, of whether off-site backups can be destroyed."""
