@@ -149,9 +149,9 @@ def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypa
 
 @pytest.fixture
 def scheduled(host: Host, monkeypatch: pytest.MonkeyPatch) -> SavedRequest:
-    """A scheduled request that finds an update, and has little patience. The lock only notes its use."""
+    """A scheduled request that finds an update, and does not wait for work. The lock only notes its use."""
     monkeypatch.setattr(patch_steps, "_select_updates", lambda _: (Update("tzdata", "", "2"),))
-    monkeypatch.setattr(patch_steps, "FIRST_PATIENCE_S", 0.0)
+    monkeypatch.setattr(patch_steps, "FIRST_WORK_TIMEOUT_S", 0.0)
     monkeypatch.setattr(patch_steps, "_acquire_lock", lambda *_: host.ran.append("LOCK"))
     monkeypatch.setattr(patch_steps, "_release_lock", lambda *_: host.ran.append("UNLOCK"))
     request = SavedRequest(PatchOrder("today", scheduled=True), time.time())

@@ -50,7 +50,7 @@ REPORT_INTERVAL_S = 30.0
 MAINTENANCE_WINDOW_S = 4 * 3600.0
 # How long a scheduled turn waits for running work while it holds up other hosts and operators: at its first attempt,
 # and at later ones, which follow the end of the work that was in the way. It then steps back, and stops nothing.
-FIRST_PATIENCE_S, LATER_PATIENCE_S = 15.0, 600.0
+FIRST_WORK_TIMEOUT_S, LATER_WORK_TIMEOUT_S = 15.0, 600.0
 REMEDY_AFTER_CHANGES = (
     "holdfast host patch --rollback restores the previous versions; holdfast host patch tries again"
 )
@@ -77,7 +77,7 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest, is_first
     request, failure = saved_request.request, ""
     try:
         try:
-            _carry_out(settings, saved_request, FIRST_PATIENCE_S if is_first_attempt else LATER_PATIENCE_S)
+            _carry_out(settings, saved_request, FIRST_WORK_TIMEOUT_S if is_first_attempt else LATER_WORK_TIMEOUT_S)
         except WorkRunningError as error:
             _step_back(settings, saved_request, error.names)
             return
@@ -112,10 +112,10 @@ def _step_back(settings: PatcherSettings, saved_request: SavedRequest, work_name
         raise WorkRunningError(remaining)
 
 
-def _carry_out(settings: PatcherSettings, saved_request: SavedRequest, patience_s: float) -> None:
+def _carry_out(settings: PatcherSettings, saved_request: SavedRequest, work_timeout_s: float) -> None:
     request, turn, began_s = saved_request.request, last_turn(), time.time()
     if turn.phase in (Phase.DONE, Phase.FAILED):
-        turn = _begin_turn(settings, saved_request, turn, patience_s)
+        turn = _begin_turn(settings, saved_request, turn, work_timeout_s)
     if not turn.unfinished:
         log_progress("nothing to do")
         return
@@ -151,11 +151,11 @@ def _enter_phase(turn: Turn, phase: Phase) -> Turn:
 
 
 def _begin_turn(
-    settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn, patience_s: float
+    settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn, work_timeout_s: float
 ) -> Turn:
     """Prepare a turn without interrupting any service, and return it; ``previous_turn`` if there is nothing to do.
 
-    Raises WorkRunningError if the request is a scheduled one, and running work outlasts ``patience_s``.
+    Raises WorkRunningError if the request is a scheduled one, and running work outlasts ``work_timeout_s``.
     """
     request = saved_request.request
     continues_previous_turn = request.roll_back or previous_turn.unfinished
@@ -188,7 +188,7 @@ def _begin_turn(
             f"{', '.join(sorted(rolled_back))} was rolled back, so scheduled patching does not install it. "
             "To install it again, run holdfast host patch"
         )
-    if request.scheduled and (work_names := local_work.become_idle(settings, patience_s)):
+    if request.scheduled and (work_names := local_work.become_idle(settings, work_timeout_s)):
         raise WorkRunningError(work_names)
     turn = previous_turn if continues_previous_turn else Turn(request.run_id, time.time())
     if not previous_turn.unfinished:
