@@ -250,6 +250,28 @@ tests:
           - exp_labels: {severity: critical, follows: "false", application: blog, incident: "1"}
             exp_annotations: {what: "blog: customers are affected", cause: *none, remedy: *diagnose, runbook: holdfast runbook checkfails}
 
+  # A crowd, on servers that the usual peak has outgrown.
+  - interval: 15s
+    input_series:
+      - {series: 'holdfast_judged_time_seconds{host="a"}', values: 0+15x20}
+      - {series: 'holdfast_application_alerting{application="shop",incident="1",alert="VisitorsTurnedAway",host="a"}', values: 1x20}
+      - {series: 'holdfast_application_problem{application="shop",incident="1",alert="VisitorsTurnedAway",rank="0",what="the site is busy",host="a"}', values: 0x20}
+      - {series: 'holdfast_application_headroom_warning{application="shop",what="no room",host="a"}', values: 1x20}
+    alert_rule_test:
+      - alertname: VisitorsTurnedAway
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: {severity: critical, follows: "false", application: shop, incident: "1"}
+            exp_annotations: {what: "shop: the site is busy", cause: *none, remedy: *diagnose, runbook: holdfast runbook visitorsturnedaway}
+      - alertname: PeakOutgrowsServers
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, follows: "false", application: shop}
+            exp_annotations:
+              what: "shop: no room"
+              remedy: add a server, or make the busiest pages cheaper; holdfast drill load --failures measures what remains
+              runbook: holdfast runbook peakoutgrowsservers
+
   # The job on b fails once, in a failover, and one health check sees it.
   - interval: 15s
     input_series:

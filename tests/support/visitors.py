@@ -36,12 +36,21 @@ class Hit:
     duration_s: float = 0.02
     mode: str = ""
     agent: str = "Firefox"
+    crawler: str = ""
+    server: str = "10.0.0.2:80"
+    # The wait in the balancer, which comes on top of ``duration_s``.
+    waited_s: float = 0.0
+
+    @property
+    def end_s(self) -> float:
+        return self.at_s + self.waited_s + self.duration_s
 
     def line(self) -> str:
-        fields = {"at": f"{EPOCH_S + self.at_s + self.duration_s:.3f}", "client": self.client, "method": self.method}
+        fields = {"at": f"{EPOCH_S + self.end_s:.3f}", "client": self.client, "method": self.method}
         fields |= {"uri": self.path, "status": str(self.status), "server_status": str(self.status)}
-        fields |= dict.fromkeys(("seconds", "server_seconds"), f"{self.duration_s:.3f}")
-        fields |= {"server": "10.0.0.2:80", "host": "shop.example", "agent": self.agent, "padding": "." * 150}
+        fields |= dict.fromkeys(("seconds", "server_seconds"), f"{self.waited_s + self.duration_s:.3f}")
+        fields |= {"waited_ms": f"{self.waited_s * 1000:.0f}", "crawler": self.crawler}
+        fields |= {"server": self.server, "host": "shop.example", "agent": self.agent, "padding": "." * 120}
         return json.dumps(fields | {"application": "shop", "mode": self.mode}, separators=(",", ":")) + "\n"
 
 
@@ -85,11 +94,11 @@ def answering(prefix: str = "/", share: float = 1, **changes: object) -> Callabl
 
 def judge(folder: Path, hits: Iterable[Hit], times_s: Iterable[float], certificate: str = "") -> Iterator[Traffic]:
     """Write the log up to each time, and judge it with the collector and the sample size of the servers."""
-    waiting, log = sorted(hits, key=lambda hit: hit.at_s + hit.duration_s, reverse=True), folder / "access.log"
+    waiting, log = sorted(hits, key=lambda hit: hit.end_s, reverse=True), folder / "access.log"
     log.write_text("")
     for now_s in times_s:
         with log.open("a") as file:
-            while waiting and waiting[-1].at_s + waiting[-1].duration_s <= now_s:
+            while waiting and waiting[-1].end_s <= now_s:
                 file.write(waiting.pop().line())
         with patch.object(collector, "time", SimpleNamespace(time=lambda now_s=now_s: EPOCH_S + now_s)):
             answer = collector.collect(str(log), {"10.0.0.2": "b"}, STATUS_SAMPLE_BYTES, ["shop"], certificate)

@@ -11,7 +11,7 @@ import pytest
 from holdfast.config.load import load
 from holdfast.core.contract.hooks.inspection import Observation, Stage, StatementTotals, Strength, Suspect
 from holdfast.core.contract.hooks.log_templates import Severity
-from holdfast.core.contract.hooks.traffic import Harm, Outcome, Problem, Traffic, Trouble
+from holdfast.core.contract.hooks.traffic import Harm, Outcome, Overload, Problem, Taker, Traffic, Trouble
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Reading, State
 from holdfast.core.contract.warnings import Code
@@ -84,6 +84,22 @@ def test_failing_requests_degrade_the_status_but_not_what_gates_use(design: Desi
     status = status_of(design, ERRORS)
     assert (status.health, status.serving) == (DEGRADED, True)
     assert status_of(design, replace(ERRORS, share=0.01)).health == HEALTHY
+
+
+def test_a_release_is_not_blamed_for_a_crowd_but_for_lost_capacity(design: Design) -> None:
+    release = Change(host="a", component="app", kind="release", description="release 7 went live", age_s=32)
+
+    def diagnose(is_crowd: bool) -> str:
+        overload = Overload(30, 900, 0, 30, 0.7, is_crowd, (Taker("route", "GET /sale", 0.83),))
+        problem = Problem(Harm.BUSY, "", overload.describe(), 30, False, 900, 0.7)
+        traffic = Traffic("app", 0, 12, 4, 20, 20, problems=(problem,), overload=overload)
+        status = with_traffic(status_of(design, None), (traffic,))
+        return screen(status, replace(examine(design, None, [QUEUE], changes=[release]), traffic=(traffic,)))
+
+    crowded, slowed = diagnose(is_crowd=True), diagnose(is_crowd=False)
+    assert "about 900 requests were turned away; GET /sale takes 80 %" in crowded
+    assert crowded.index("more requests arrive than app can serve") < crowded.index("release 7")
+    assert ("release rollback" in crowded, "release rollback" in slowed) == (False, True)
 
 
 def test_the_deepest_finding_is_named_first(design: Design) -> None:

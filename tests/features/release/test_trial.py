@@ -49,6 +49,9 @@ class World:
     old: str = ""
     broken: set[tuple[str, str]] = field(default_factory=set)
     has_visitors: bool = False
+    # How long the new release takes for a page, and how many requests a second are turned away since it runs.
+    new_s: float = 0.01
+    turned_away: int = 0
     absent: str = "staging.json"
     servers: dict[str, "Server"] = field(default_factory=dict)
 
@@ -56,6 +59,9 @@ class World:
         age = "old" if server.live.endswith(self.old[:12]) else "new"
         is_migrated = any("migrate" in each for other in self.servers.values() for each in other.done)
         return 500 if (age, page) in self.broken and is_migrated else 200
+
+    def duration_s(self, server: "Server") -> float:
+        return 0.01 if server.live.endswith(self.old[:12]) else self.new_s
 
     def drained(self) -> set[str]:
         commands = (each.split() for each in self.servers["a"].done if "edge-drain " in each)
@@ -88,11 +94,16 @@ class Server(Settled):
         for probe in request["probes"]:
             options = probe["collect"]["options"]
             if probe["key"] == "replay":
-                answers = {page: asdict(Answer(self.world.status(self, page), 0.01)) for page in options["pages"]}
+                duration_s = self.world.duration_s(self)
+                answers = {
+                    page: asdict(Answer(self.world.status(self, page), duration_s)) for page in options["pages"]
+                }
                 event["answer"]["replay"] = {"answers": answers}
             elif probe["key"] == "requests":
                 requests = list(map(astuple, self._visits(is_first=not options["position"])))
                 event["answer"]["requests"] = {"now_s": time.time(), "position": [1, 1], "requests": requests}
+                if options["position"]:
+                    event["answer"]["requests"]["turned_away"] = [(time.time(), self.world.turned_away)]
             elif probe["key"].endswith("/made"):
                 made = str(time.time() if "fill" in str(self.done) else "")
                 event["answer"][probe["key"]] = {"exit_code": 0, "stdout": made, "stderr": ""}
@@ -156,6 +167,25 @@ def test_a_broken_form_is_found_by_visitors(shop):
     code, _, said = desk.holdfast("release", "-y")
     assert (code, is_old_everywhere(desk, world), "changing app@b" in said) == (Exit.ERROR, True, False)
     assert "POST /save fails" in said
+
+
+@pytest.mark.parametrize(
+    ("shop", "turned_away", "broken", "code"),
+    [
+        ("a", 500, set(), Exit.OK),
+        ("a", 0, set(), Exit.ERROR),
+        ("ab", 500, set(), Exit.ERROR),
+        ("a", 500, {("new", PAGE)}, Exit.ERROR),
+    ],
+    indirect=["shop"],
+)
+def test_a_crowd_excuses_only_slowness_that_no_old_server_can_be_compared_with(
+    shop, monkeypatch, turned_away, broken, code
+):
+    desk, world = shop
+    monkeypatch.setattr(replayer, "WARM_UP_S", 0)
+    world.new_s, world.turned_away, world.broken = 1.0, turned_away, broken
+    assert desk.holdfast("release", "-y")[0] == code
 
 
 def test_what_fails_in_both_releases_blocks_nothing(shop):

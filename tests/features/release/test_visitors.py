@@ -39,3 +39,15 @@ def test_a_request_without_a_server_counts_for_the_new_release_only_if_that_is_n
 def test_how_long_to_watch(per_minute, last_s, new_count, watched_s, has_suspicion, expected):
     everything = [replace(VISIT, at_s=last_s - number * 60 / per_minute) for number in range(per_minute)]
     assert needs_more_requests([VISIT] * new_count, everything, 100, watched_s, has_suspicion) is expected
+
+
+@pytest.mark.parametrize(
+    ("turned_away", "expected"),
+    [([], False), ([(199, 120)], False), ([(199, 400)], True), ([(90, 5), (199, 120)], True), ([(90, 5)], False)],
+)
+def test_a_release_that_is_too_slow_for_the_usual_visitors_has_no_crowd_to_blame(turned_away, expected):
+    """Ten requests a second were served before the release, and two are now."""
+    log = RequestLog("app", since_s=100)
+    log.earlier = [replace(VISIT, at_s=number / 10) for number in range(1000)]
+    log.later, log.turned_away = [replace(VISIT, at_s=100 + number / 2) for number in range(200)], turned_away
+    assert log.is_crowded(200) is expected

@@ -91,6 +91,8 @@ class Judgement:
             return Headline("bad", "No host that answers holds the floating address")
         if "failing" in names:
             return Headline("bad", f"Some customers of {names['failing']} are not served{suffix}")
+        if "busy" in names:
+            return Headline("warn", f"Some visitors of {names['busy']} are turned away: it is busy{suffix}")
         if "slow" in names:
             return Headline("warn", f"Customers wait long for {names['slow']}{suffix}")
         if UNKNOWN in names or (self.vital_health == UNKNOWN and not self.has_requests) or self._may_be_down():

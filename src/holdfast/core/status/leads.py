@@ -122,6 +122,7 @@ def weigh_leads(examination: Examination) -> Verdict:
             *_weigh_logs(symptom, examination.logs),
             *_weigh_changes(symptom, examination),
             *_weigh_surges(symptom, traffic),
+            *_weigh_overloads(traffic),
             *_weigh_repeated_statements(symptom, examination),
             *_weigh_refusals(traffic),
             *_weigh_own_refusals(examination),
@@ -131,7 +132,7 @@ def weigh_leads(examination: Examination) -> Verdict:
     has_affected_requests = any(application.shared_troubles for application in traffic)
     min_cause_weight = EFFECT - MISMATCH_PENALTY if has_affected_requests else EFFECT
     cause = leads.pop(0) if leads and leads[0].weight >= min_cause_weight else None
-    release = _find_preceding_release(symptom, examination)
+    release = None if _is_only_crowded(traffic) else _find_preceding_release(symptom, examination)
     if release and cause and cause.summary == release.summary:
         release = None
     others = (lead for lead in leads if not release or lead.summary != release.summary)
@@ -441,6 +442,7 @@ def _weigh_changes(symptom: Symptom, examination: Examination) -> Iterator[Lead]
         is_at_onset = onset_age_s is not None and -tolerance_s <= before_onset_s <= max_delay_s
         # Log lines have exact times. A change after the first errors may be an attempt at a repair.
         is_at_onset = is_at_onset and change.age_s >= first_error_age_s - 2 * COINCIDENCE_S
+        is_at_onset = is_at_onset and not _is_only_crowded(examination.traffic)
         effects = tuple(_find_effects(change, examination)) if is_still_in_place else ()
         if effects or (is_at_onset and change.kind in _REMEDIES):
             weight = CHANGE_AT_ONSET - 3 * penalty
@@ -529,13 +531,42 @@ def _weigh_unreachable_vip(traffic: Iterable[Traffic]) -> Iterator[Lead]:
         yield Lead(SATURATED, "measurement", Stage.EDGE, (), summary, (), command)
 
 
+def _weigh_overloads(traffic: Iterable[Traffic]) -> Iterator[Lead]:
+    """Yield a lead for each application that turns requests away.
+
+    Without a crowd, the places are full because requests take longer or a server is missing. So whatever explains
+    that weighs more.
+    """
+    for application in traffic:
+        if not (overload := application.overload):
+            continue
+        name, evidence = application.application, (overload.describe(),)
+        if overload.is_crowd:
+            summary, weight = f"more requests arrive than {name} can serve", NEW_LOAD
+        else:
+            summary, weight = f"{name} is full, although hardly more requests arrive than before", EFFECT + 1
+        if application.state != "busy":
+            weight = UNUSUAL
+        remedy = "add a server, or make the busiest pages cheaper: holdfast runbook visitorsturnedaway"
+        yield Lead(weight, "surge", Stage.EDGE, (), summary, evidence, remedy, overload.onset_age_s)
+
+
+def _is_only_crowded(traffic: Iterable[Traffic]) -> bool:
+    """Return whether a crowd explains all trouble. A change at the same time cannot have made it come."""
+    troubled = [application for application in traffic if application.shared_troubles]
+    return bool(troubled) and all(
+        each.state == "busy" and each.overload and each.overload.is_crowd for each in troubled
+    )
+
+
 def _weigh_surges(symptom: Symptom, traffic: Iterable[Traffic]) -> Iterator[Lead]:
     """Yield a lead for each application that has a surge of requests, or a new client that sends a large share.
 
     Such a client matters even without a surge, because a few slow requests can occupy all workers.
     """
     command = "the edge's option `requests_per_minute` limits each client; see holdfast runbook"
-    for application in traffic:
+    # If requests are turned away, the rate of the others says little.
+    for application in (each for each in traffic if not each.overload):
         client, share = application.new_client or ("", 0.0)
         source = f"{share * 100:.0f} % come from {client}, which sent few or none before"
         if application.is_surging and application.usual_rate:

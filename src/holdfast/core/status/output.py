@@ -348,6 +348,13 @@ def _rows(application: Traffic, with_details: bool) -> Iterator[tuple[Text, Text
     for problem in application.problems[:_MAX_PROBLEMS]:
         onset = format_past_time(application.at_s, problem.onset_age_s)
         yield Text(), Text(clean(f"{problem.describe()}, since about {onset}"))
+    if (overload := application.overload) and not any(
+        overload.describe() in problem.evidence for problem in application.problems[:_MAX_PROBLEMS]
+    ):
+        onset = format_past_time(application.at_s, overload.onset_age_s)
+        yield Text(), Text(clean(f"{overload.describe()}, since about {onset}"))
+    if application.headroom_warning:
+        yield Text(), Text.assemble(("! ", "yellow"), clean(application.headroom_warning))
 
 
 def _describe(trouble: Trouble, now_s: float) -> str:

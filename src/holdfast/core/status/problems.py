@@ -66,8 +66,8 @@ _MAX_PROBLEMS = 5
 def find_problems(sample: Requests, now_s: float) -> tuple[tuple[Problem, ...], bool]:
     """Return the problems in an application's requests, the worst first, and whether it serves almost no page."""
     scanners = find_scanners(sample)
-    visits = sorted((request for request in sample if request.client not in scanners), key=_end_s)
-    requests = list(_mark_loops(visits))
+    visits = (request for request in sample if request.client not in scanners)
+    requests = list(_mark_loops(sorted(visits, key=lambda request: request.end_s)))
     found = [
         problem
         for route, group in _group_by_route(requests).items()
@@ -78,10 +78,6 @@ def find_problems(sample: Requests, now_s: float) -> tuple[tuple[Problem, ...], 
     problems = [problem for problem in found if not _is_explained(problem, found)]
     problems.sort(key=lambda problem: (problem.harm is Harm.SLOW, not problem.is_lasting, -problem.count))
     return tuple(problems[:_MAX_PROBLEMS]), _is_down(problems, requests, now_s)
-
-
-def _end_s(request: Request) -> float:
-    return request.at_s + request.duration_s
 
 
 def _weight(requests: Iterable[Request]) -> float:
@@ -118,7 +114,7 @@ def _mark_loops(requests: Requests) -> Iterator[Request]:
             continue
         repeats = runs.setdefault(request.client, {}).setdefault(request.path, [])
         # Each hop waits for the one before. Pictures behind one redirecting script are fetched at the same time.
-        if repeats and request.at_s < _end_s(repeats[-1]):
+        if repeats and request.at_s < repeats[-1].end_s:
             continue
         repeats.append(request)
         if len(repeats) >= _LOOP_REPEATS and request.at_s - repeats[-_LOOP_REPEATS].at_s <= _LOOP_S:
@@ -181,11 +177,11 @@ class _Episode:
     def is_ongoing(self, now_s: float) -> bool:
         """Return whether the harm is frequent, and has neither just begun nor ended."""
         newest = self.affected[-20:]
-        interval_s = (_end_s(newest[-1]) - _end_s(newest[0])) / len(newest)
-        later_count = sum(_end_s(request) > _end_s(newest[-1]) for request in self.requests)
+        interval_s = (newest[-1].end_s - newest[0].end_s) / len(newest)
+        later_count = sum(request.end_s > newest[-1].end_s for request in self.requests)
         # The next hanging request is logged only when it ends.
-        is_quiet = now_s - _end_s(newest[-1]) > max(30, _MIN_EXPECTED * interval_s) + newest[-1].duration_s
-        has_recovered = now_s - _end_s(newest[-1]) > 5 and _is_unlikely(later_count, len(self.affected), self.share)
+        is_quiet = now_s - newest[-1].end_s > max(30, _MIN_EXPECTED * interval_s) + newest[-1].duration_s
+        has_recovered = now_s - newest[-1].end_s > 5 and _is_unlikely(later_count, len(self.affected), self.share)
         is_frequent = self.share >= _MIN_SHARES[self.harm]
         return is_frequent and self.span_s >= NOTABLE_S and not is_quiet and not has_recovered
 
@@ -314,7 +310,7 @@ def _find_episode(route: str, harm: Harm, is_affected: Test, group: Requests) ->
         return None
     onset, peak, later = indexes[-1], 0.0, indexes[-1]
     for count, index in enumerate(reversed(indexes[:-1]), 1):
-        good_count, pause_s = later - index - 1, _end_s(group[later]) - _end_s(group[index])
+        good_count, pause_s = later - index - 1, group[later].end_s - group[index].end_s
         # An earlier incident must not be taken for the beginning of this one.
         is_over = _is_unlikely(good_count, count, count / (indexes[-1] - later + 1))
         if (is_over and pause_s >= 15) or (good_count and pause_s >= max(300, group[-1].at_s - group[later].at_s)):

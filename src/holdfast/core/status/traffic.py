@@ -7,7 +7,6 @@ from dataclasses import asdict, replace
 from holdfast.core import agent
 from holdfast.core.agent import Data
 from holdfast.core.cluster import Cluster
-from holdfast.core.contract.hooks.monitoring import MonitoringOptions
 from holdfast.core.contract.hooks.traffic import CHECK_RESULTS, STATUS_SAMPLE_BYTES, CheckResults, Traffic
 from holdfast.core.contract.probes import Call, host_state
 from holdfast.core.design.design import Design
@@ -42,7 +41,7 @@ async def fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tupl
     calls = design.hook_results(lambda engine: engine.diagnostics.traffic, sample_bytes)
     collectors = {member.host: {"requests": (calls[member], TIMEOUT_S)} for member in calls}
     for layer in design.spec.of_kind("metrics"):
-        for host in layer.hosts if MonitoringOptions.of(layer).checks else ():
+        for host in layer.hosts:
             collectors.setdefault(host, {})["checks"] = (host_state(documents={"results": CHECK_RESULTS}), TIMEOUT_S)
     answers, gaps = await run_collectors(fleet, collectors)
     logs = [answer["requests"] for answer in answers.values() if "counts" in answer.get("requests", ())]

@@ -23,6 +23,7 @@ from holdfast.core.contract.hooks.traffic import (
     CheckResults,
     Harm,
     Outcome,
+    Overload,
     Problem,
     Request,
     Traffic,
@@ -31,6 +32,7 @@ from holdfast.core.contract.hooks.traffic import (
     merge_buckets,
 )
 from holdfast.core.status.comparison import MIN_COUNT, find_scanners, has_failed
+from holdfast.core.status.overload import find_takers, judge_refusals, measure_server_capacity, without_impatient
 from holdfast.core.status.problems import find_problems
 
 # The present is the shortest of these periods that has enough requests to judge by.
@@ -44,6 +46,7 @@ _SIGNIFICANT_EXPECTED_COUNT = 6.0
 _THRESHOLDS = {
     Outcome.FAILED: (3, 0.005),
     Outcome.ABANDONED: (3, 0.02),
+    Outcome.BUSY: (5, 0.0),
     Outcome.REFUSED: (8, 0.1),
     Outcome.REDIRECTED: (15, 0.3),
     Outcome.VERY_SLOW: (4, 0.05),
@@ -59,6 +62,8 @@ _STOPPED_S, _STEADY_S = 100, 600
 # So many visitors must be missing. Requests would not do: one visitor sends dozens. By chance, none of them
 # comes once in three million times.
 _MISSING_VISITORS = 15
+# So many times the usual requests are a crowd.
+_CROWD_FACTOR = 1.5
 # Older results of checks come from a server that has stopped checking.
 _CHECKS_CURRENT_S = 120
 
@@ -75,25 +80,27 @@ def assess_logs(
     to which visitors who have stopped coming may have gone.
     """
     now_s = median(log["now_s"] for log in logs) if logs else checks.at_s
-    failed_checks = checks.problems if now_s - checks.at_s < _CHECKS_CURRENT_S else {}
+    checks = checks if now_s - checks.at_s < _CHECKS_CURRENT_S else CheckResults()
     names = {name for log in logs for name in log["applications"]}
     # Finding no requests proves nothing if a log is missing, because the requests may have gone to that host.
     if not is_complete and not any(log["counts"] for log in logs):
         names = set()
     expired_s = now_s - max((log["certificate_ends_s"] or now_s for log in logs), default=now_s)
     judgements = []
-    for name in sorted({*names, *failed_checks}):
+    for name in sorted({*names, *checks.problems}):
         buckets = merge_buckets(log["counts"].get(name, {}) for log in logs)
         requests = list_requests(logs, name)
         traffic = _blame_scanner(assess_traffic(name, now_s, buckets), requests)
-        problems, is_down = find_problems(requests, now_s)
+        traffic = _add_problems(traffic, buckets, requests)
+        problems, is_down = traffic.problems, traffic.is_down
         if expired_s > 0:
             problems = (Problem(Harm.EXPIRED, "", "its certificate has expired", expired_s, True), *problems)
             # A proxy in front of the site may accept the certificate, and its visitors still come.
             is_down = is_down or not traffic.rate or traffic.has_dropped
         elif is_complete and not may_have_moved:
             problems = (*_find_stop(buckets), *problems)
-        judgements.append(replace(traffic, problems=(*problems, *failed_checks.get(name, ())), is_down=is_down))
+        problems, warning = (*problems, *checks.problems.get(name, ())), checks.headroom_warnings.get(name, "")
+        judgements.append(replace(traffic, problems=problems, is_down=is_down, headroom_warning=warning))
     return tuple(judgements)
 
 
@@ -104,6 +111,80 @@ def list_requests(logs: Sequence[Log], application: str) -> list[Request]:
         for log in logs
         for fields in log["requests"].get(application, ())
     ]
+
+
+def _add_problems(traffic: Traffic, buckets: Sequence[Bucket], requests: Sequence[Request]) -> Traffic:
+    """Add the problems of single routes, and the overload if requests are turned away."""
+    now_s, arrivals = traffic.at_s, _count_arrivals(buckets, ignored_keys=())
+    if not (refusals := _find_trouble(Outcome.BUSY, arrivals)):
+        problems, is_down = find_problems(requests, now_s)
+        return replace(traffic, problems=problems, is_down=is_down)
+    requests = without_impatient(requests, now_s - refusals.onset_age_s)
+    problems, is_down = find_problems(requests, now_s)
+    if of_visitors := _find_refused_visitors(buckets, refusals.onset_age_s):
+        # A crawler may have been turned away for hours before.
+        refusals = _find_trouble(Outcome.BUSY, _newer_than(arrivals, of_visitors.onset_age_s)) or refusals
+    overload = _measure_overload(refusals, buckets, requests, now_s)
+    if of_visitors:
+        problem = judge_refusals(overload, of_visitors, requests, now_s)
+        problems = tuple(sorted((*problems, problem), key=lambda each: each.harm is Harm.SLOW))
+        is_down = is_down or problem.harm is Harm.FAILS
+    # Visitors who click on while they wait for a place look like hanging requests. Real ones are among the problems.
+    troubles = tuple(trouble for trouble in traffic.troubles if trouble.outcome is not Outcome.ABANDONED)
+    return replace(traffic, troubles=troubles, problems=problems, is_down=is_down, overload=overload)
+
+
+def _find_refused_visitors(buckets: Sequence[Bucket], onset_age_s: float) -> Trouble | None:
+    """Return the refusals of others than crawlers and one flooding address, if there are enough to matter."""
+    episode = _newer_than(buckets, onset_age_s)
+    ignored_keys = ("busy.crawler", *_find_flooder(episode, buckets[len(episode) :]))
+    refusals = _find_trouble(Outcome.BUSY, _count_arrivals(buckets, ignored_keys))
+    return refusals if refusals and refusals.share >= _LOW_SHARE else None
+
+
+def _measure_overload(
+    refusals: Trouble, buckets: Sequence[Bucket], requests: Sequence[Request], now_s: float
+) -> Overload:
+    arrivals, episode = _count_arrivals(buckets, ignored_keys=()), _newer_than(buckets, refusals.onset_age_s)
+    present, crawler_count = _find_present_buckets(arrivals), _total(episode, "busy.crawler")
+    is_crowd = _has_grown(present, arrivals[len(episode) :])
+    # A fault, or a crawler's choice of pages, says nothing about the capacity for the usual visitors.
+    shows_capacity = is_crowd and crawler_count < refusals.count / 2
+    return Overload(
+        refusals.onset_age_s,
+        refusals.count,
+        crawler_count,
+        rate=_total(present, Outcome.BUSY.name) / present[-1].oldest_s,
+        share=refusals.share,
+        is_crowd=is_crowd,
+        takers=find_takers(requests, now_s, now_s - refusals.onset_age_s),
+        server_capacity=measure_server_capacity(refusals, requests, now_s) if shows_capacity else None,
+    )
+
+
+def _count_arrivals(buckets: Sequence[Bucket], ignored_keys: Sequence[str]) -> list[Bucket]:
+    """Return buckets of the requests for pages, including those that were turned away, but for ``ignored_keys``."""
+    arrivals = []
+    for bucket in buckets:
+        # Each count is rounded by itself.
+        refused = max(bucket.counts["busy"] - sum(bucket.counts[key] for key in ignored_keys), 0)
+        counts = Counter({"requests": bucket.counts["pages"] + refused, Outcome.BUSY.name: refused})
+        arrivals.append(Bucket(bucket.newest_s, bucket.oldest_s, counts))
+    return arrivals
+
+
+def _has_grown(present: Sequence[Bucket], earlier: Sequence[Bucket]) -> bool:
+    rates = [total / (bucket.oldest_s - bucket.newest_s) for bucket in earlier if (total := _total([bucket]))]
+    return _total(present) / present[-1].oldest_s >= _CROWD_FACTOR * median(rates or [0.0])
+
+
+def _find_flooder(episode: Sequence[Bucket], earlier: Sequence[Bucket]) -> Iterator[str]:
+    """Yield the key of the address that gets most refusals, unless the site's visitors come through it."""
+    refused = _count_group(episode, "busy.client")
+    usual = _count_group(earlier, "client") or _count_group(episode, "client")
+    for client, count in refused.most_common(1):
+        if count > refused.total() / 2 and usual[client] < usual.total() / 2:
+            yield f"busy.client {client}"
 
 
 def _blame_scanner(traffic: Traffic, requests: Sequence[Request]) -> Traffic:
@@ -137,7 +218,7 @@ def _find_stop(buckets: Sequence[Bucket]) -> Iterator[Problem]:
         is_silent = all(
             _total(period) <= rate * (period[-1].oldest_s - period[0].newest_s) / 20 for period in periods
         )
-        if is_silent and not _total(since, "closed"):
+        if is_silent and not _total(since, "closed") and not _total(since, "busy"):
             evidence = f"almost no request came, where {format_roughly(rate * silent_s)} were to be expected"
             yield Problem(Harm.STOPPED, "", evidence, silent_s, is_lasting=True)
             return
@@ -247,7 +328,7 @@ def _is_worth_reporting(outcome: Outcome, count: int, share: float, usual_share:
     is_unusual = usual_share is not None and share > min(4 * usual_share, (1 + usual_share) / 2)
     affects_nearly_all = outcome in (Outcome.REFUSED, Outcome.VERY_SLOW) and share >= 0.9 and count >= _MIN_SAMPLE
     is_serious_failure = outcome.is_failure and (usual_share is None or share >= FAILING_SHARE)
-    return is_unusual or affects_nearly_all or is_serious_failure
+    return is_unusual or affects_nearly_all or is_serious_failure or outcome is Outcome.BUSY
 
 
 def _find_only_client(outcome: Outcome, episode: Sequence[Bucket]) -> str:

@@ -207,7 +207,10 @@ class ReleaseTrial(Trial):
             await self._judge_migration(ctx, member, new, old_host)
         if suspects := find_worse_pages(new, old, replayer.home):
             ctx.report("repeating those that seem worse, to rule out chance and cold caches")
-            if findings := await replayer.confirm(ctx, suspects, member.host, old_host, old):
+            findings = await replayer.confirm(ctx, suspects, member.host, old_host, old)
+            if findings and not old_host:
+                await self._log.read(ctx)
+            if findings := self._excuse_crowd(ctx, findings):
                 await self._reject(ctx, member, "the replay", findings)
                 return
         if warning := describe_removed_pages(new, old):
@@ -241,6 +244,7 @@ class ReleaseTrial(Trial):
             has_suspicion = bool(found or find_new_failures(migrated, earlier))
             goes_on = needs_more_requests(new, everything, now_s, now_s - started_s, has_suspicion)
             found = found if goes_on else find_regressions(new, control, earlier, is_final=True)
+            found = found if goes_on else self._excuse_crowd(ctx, found)
             if findings := [each for each in found if each.is_certain]:
                 if self._old:
                     await drain_member(ctx, member)
@@ -255,6 +259,14 @@ class ReleaseTrial(Trial):
             ctx.report(f"watched the visitors of {member.name}: {len(new)} requests showed nothing worse")
         for each in found:
             ctx.report(f"too little evidence to stop the release: {each.describe()}")
+
+    def _excuse_crowd(self, ctx: RunContext, findings: list[Regression]) -> list[Regression]:
+        """Leave out slowness that a crowd explains. An old server under the same crowd is a fair comparison."""
+        others = [finding for finding in findings if finding.harm is not Harm.SLOW]
+        if self._old or others == findings or not self._log.is_crowded(time.time()):
+            return findings
+        ctx.report("a crowd keeps the application busy, so the speed of the release cannot be judged")
+        return others
 
     def _list_old_requests(self) -> tuple[list[Request], list[Request]]:
         """Return what the old release answered before this rollout, and since then if there is a migration."""

@@ -17,6 +17,8 @@ _SILENCE_S, _BUSY_PER_MINUTE = 6.0, 30
 # A route with this many requests in a minute is worth waiting for.
 _AWAITED_PER_MINUTE = 6
 _MAX_KEPT = 10_000
+# A crowd is so many times the requests, in the last _CROWD_S, that came in the _BEFORE_S before the release.
+_CROWD_FACTOR, _CROWD_S, _BEFORE_S = 1.5, 15.0, 60.0
 
 
 class RequestLog:
@@ -28,6 +30,8 @@ class RequestLog:
         self._reported_gaps: set[str] = set()
         self.earlier: list[Request] = []
         self.later: list[Request] = []
+        # Times, and how many requests the balancer turned away then. No release has seen those.
+        self.turned_away: list[tuple[float, int]] = []
 
     async def read(self, ctx: RunContext) -> None:
         """Sort the new requests into ``earlier`` or ``later``. A log that cannot be read is reported."""
@@ -40,6 +44,7 @@ class RequestLog:
         for host, answer in answers.items():
             if "position" in (log := answer.get("requests", {})):
                 self._positions[host], offset_s = tuple(log["position"]), time.time() - log["now_s"]
+                self.turned_away += ((at_s + offset_s, count) for at_s, count in log.get("turned_away", ()))
                 for fields in log["requests"]:
                     logged = Request(*fields)
                     request = replace(
@@ -52,6 +57,26 @@ class RequestLog:
         for gap in set(gaps) - self._reported_gaps:
             ctx.report(f"the release is judged without this log: {gap}")
         self._reported_gaps.update(gaps)
+
+    def is_crowded(self, now_s: float) -> bool:
+        """Return whether a crowd keeps the application full, so that any release would be slower than before.
+
+        A release that is too slow for the usual visitors makes the balancer refuse them too. That is no crowd.
+        """
+        begin_s = now_s - _CROWD_S
+        refused_count = sum(count for at_s, count in self.turned_away if at_s >= begin_s)
+        if not refused_count:
+            return False
+        before_s = self._since_s - _BEFORE_S
+        earlier, recent = _list_pages(self.earlier, before_s), _list_pages(self.later, begin_s)
+        if not earlier or any(before_s <= at_s < self._since_s for at_s, _ in self.turned_away):
+            return True
+        usual_rate = len(earlier) / (self._since_s - earlier[0].at_s)
+        return (refused_count + len(recent)) / _CROWD_S >= _CROWD_FACTOR * usual_rate
+
+
+def _list_pages(requests: Sequence[Request], since_s: float) -> list[Request]:
+    return [request for request in requests if request.at_s >= since_s and not is_asset(request.path)]
 
 
 def split_by_release(

@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from holdfast.core.contract.hooks.traffic import Request
 from holdfast.engines.edge.nginx.service.requests import collect
 
@@ -47,3 +49,28 @@ def test_only_what_the_application_was_asked_counts(tmp_path):
         Request(*request, 0.2, ("192.0.2.1", "curl"), "b"),
         Request(*request, 0.3, ("192.0.2.1", "curl"), "b", is_anonymous=True, is_second_try=True),
     ]
+
+
+def test_refusals_crowd_out_no_answer_and_a_wait_is_not_the_applications_time(tmp_path):
+    failure = line(status="500", server_status="500", seconds="2.1", server_seconds="2.1", waited_ms="2000")
+    (tmp_path / "log").write_text(failure + line(status="503", server="", mode="busy") * 3000)
+    (request,) = read(tmp_path / "log")[0]
+    assert (request.status, round(request.duration_s, 3)) == (500, 0.1)
+    assert collect(str(tmp_path / "log"), {}, "app", ())["turned_away"] == [(100, 3000)]
+
+
+@pytest.mark.parametrize(
+    ("agent", "name"),
+    [
+        (
+            "Mozilla/5.0 (Linux; Android 6.0.1) Chrome/120.0 (compatible; Googlebot/2.1; +http://g.example)",
+            "Googlebot",
+        ),
+        ("Mozilla/5.0 (Macintosh) Version/17.4 Safari/605.1.15 (Applebot/0.1; +http://a.example)", "Applebot"),
+        ("meta-externalagent/1.1 (+https://m.example)", "meta-externalagent"),
+        ("…", "unnamed"),
+    ],
+)
+def test_a_declared_crawler_has_a_name(tmp_path, agent, name):
+    (tmp_path / "log").write_text(line(agent=agent, crawler="1") + line(agent=agent))
+    assert [request.crawler for request in read(tmp_path / "log")[0]] == [name, ""]

@@ -15,6 +15,7 @@ from holdfast.core.contract.hooks.inspection import Stage
 from holdfast.core.contract.hooks.traffic import CheckResults, Harm, Problem, Traffic
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File, unescape_content
+from holdfast.core.status.output import traffic_lines
 from holdfast.core.status.traffic_analysis import assess_logs
 from holdfast.engines.metrics.prometheus.requests import SETTINGS
 from holdfast.engines.metrics.prometheus.service import requests
@@ -60,6 +61,8 @@ def test_only_the_clusters_own_sites_can_be_checked(url: str, message: str) -> N
 
 
 class Site(BaseHTTPRequestHandler):
+    is_busy = False
+
     def do_GET(self) -> None:
         answers = {
             "/loop": (302, {"Location": "/loop"}),
@@ -67,6 +70,7 @@ class Site(BaseHTTPRequestHandler):
             "/moved": (301, {"Location": "/"}),
             "/cookie": (200, {}) if self.headers["Cookie"] else (302, {"Location": "/cookie", "Set-Cookie": "a=1"}),
             "/closed": (503, {"X-Holdfast-Mode": "maintenance"}),
+            "/flaky": (503, {"X-Holdfast-Mode": "busy"}) if Site.is_busy else (500, {}),
             "/": (200, {}),
         }
         status, headers = answers.get(self.path, (500, {}))
@@ -116,6 +120,25 @@ def test_a_check_that_fails_twice_lowers_the_state_until_its_result_is_old(site:
     assert (traffic.state, problem.is_lasting) == ("failing", False)
     assert problem.describe() == f"{site}/broken fails its check: it answers 500"
     assert assess_logs([log], True, replace(results, at_s=results.at_s - 300))[0].state == "served"
+
+
+def test_a_check_that_is_turned_away_neither_fails_nor_passes(site: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    checker, found = Checker([UrlCheck("shop", f"{site}/flaky")], ["127.0.0.1"]), []
+    for is_busy in (True, True, False, True, False, True):
+        monkeypatch.setattr(Site, "is_busy", is_busy)
+        found.append(bool(checker.run().problems))
+    assert found == [False, False, False, False, True, True]
+
+
+def test_a_warning_about_the_usual_peak_reaches_status_and_the_alert_without_lowering_the_state() -> None:
+    assert settings_of("a", "").servers == dict.fromkeys(("blog", "shop"), ("a", "b", "c"))
+    results = records.parse(CheckResults, records.to_json(CheckResults(100, {}, {"shop": "no room"})))
+    log = {"now_s": 100, "applications": ["shop"], "counts": {}, "requests": {}, "certificate_ends_s": None}
+    (traffic,) = assess_logs([log], True, results)
+    assert (traffic.state, traffic.as_json()["headroom_warning"]) == ("served", "no room")
+    assert "! no room" in traffic_lines([traffic])[-1].text.plain
+    metrics = list(format_verdict(traffic, {}, Finding()))
+    assert 'holdfast_application_headroom_warning{application="shop",what="no room"} 1\n' in metrics
 
 
 def test_only_a_lasting_problem_raises_an_alert_and_its_texts_are_no_markup() -> None:

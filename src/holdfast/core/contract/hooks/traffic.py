@@ -21,6 +21,8 @@ AGES_S = (*range(0, 20, 2), *(round(20 * 1.12**step) for step in range(63)))
 ABANDONED_AFTER_S = 1.0
 # The status that the edge logs if the client has closed the connection before the response.
 CLIENT_CLOSED = 499
+# The X-Holdfast-Mode of a request that the balancer has turned away. Any other mode means that the site is closed.
+BUSY_MODE = "busy"
 # The minimum durations for three degrees of slowness.
 SLUGGISH_S, SLOW_S, VERY_SLOW_S = 0.2, 0.6, 2.0
 # An application is failing if at least this share, and this number, of its present requests get no proper answer.
@@ -44,6 +46,7 @@ class Outcome(StrEnum):
 
     FAILED = "fail"
     ABANDONED = "hang until the client gives up"
+    BUSY = "are turned away"
     REFUSED = "are refused"
     REDIRECTED = "are redirected"
     VERY_SLOW = f"take over {VERY_SLOW_S:g} s"
@@ -63,6 +66,7 @@ class Harm(StrEnum):
     LOOPS = "redirects in a loop"
     REFUSES = "is refused"
     VANISHED = "has vanished"
+    BUSY = "is busy"
     SLOW = "is much slower"
     STOPPED = "gets no more visitors"
     CHECK = "fails its check"
@@ -100,12 +104,14 @@ class Request:
 
     - ``at_s``: the Unix time at which it began.
     - ``path``: has no query, and is cut off before a token.
+    - ``duration_s``: the time that the application took. A wait in the balancer is not part of it.
     - ``client``: the address and the name of the client's program.
     - ``server``: the host whose application answered; "" if a cache answered, or nobody.
     - ``is_anonymous``: whether it was a GET without query, body, cookie or password.
     - ``is_loop``: whether it was redirected to its own URL.
     - ``is_second_try``: whether a server with another release had answered 404 first.
     - ``weight``: the number of requests that it stands for, if only a sample of the log was read.
+    - ``crawler``: the name of the client, if it declares itself a crawler.
     """
 
     at_s: float
@@ -120,6 +126,12 @@ class Request:
     is_loop: bool = False
     is_second_try: bool = False
     weight: float = 1.0
+    crawler: str = ""
+
+    @property
+    def end_s(self) -> float:
+        """The Unix time at which it ended."""
+        return self.at_s + self.duration_s
 
 
 @dataclass(slots=True)
@@ -129,7 +141,9 @@ class Bucket:
     ``counts`` has the following keys. The counts are estimates if only a sample of the log was read.
 
     - "requests", and the name of each `Outcome`, such as "FAILED".
+    - "pages": the requests for anything but assets.
     - "closed": the requests that got a maintenance page. They count under no other key.
+    - "busy": the requests that were turned away. They count also as "busy.crawler" or "busy.client ADDRESS".
     - "GROUP VALUE", such as "ms 200". The groups are "ms" (the rounded duration) and "client".
     - "OUTCOME.GROUP VALUE", such as "FAILED.status 502". The groups are "status", "path", "server", "client"
       and "ms".
@@ -217,7 +231,7 @@ class Problem:
     def as_trouble(self) -> Trouble:
         """Return the problem in the terms by which a diagnosis weighs causes."""
         outcomes = classify_request(int(self.statuses[0]), ABANDONED_AFTER_S) if self.statuses else ()
-        outcome = {Harm.LOOPS: Outcome.REDIRECTED, Harm.SLOW: Outcome.SLOW}.get(self.harm)
+        outcome = {Harm.LOOPS: Outcome.REDIRECTED, Harm.SLOW: Outcome.SLOW, Harm.BUSY: Outcome.BUSY}.get(self.harm)
         outcome = outcome or next(iter(outcomes), Outcome.FAILED)
         return Trouble(
             outcome, self.onset_age_s, self.count, self.share, 0.0, self.statuses, (self.route,), self.servers
@@ -225,11 +239,72 @@ class Problem:
 
 
 @dataclass(frozen=True, slots=True)
+class Taker:
+    """A "route", "crawler" or "client" (its ``kind``), and the share of an application's time that goes to it."""
+
+    kind: str
+    name: str
+    share: float
+
+    def describe(self) -> str:
+        """Return a phrase such as "the crawler GPTBot takes 60 %"."""
+        name = self.name if self.kind == "route" else f"the {self.kind} {self.name}"
+        return f"{name} takes {format_share(round(self.share, 1))}"
+
+
+@dataclass(frozen=True, slots=True)
+class Overload:
+    """The requests that the balancer has turned away since ``onset_age_s`` ago, because the application was full.
+
+    - ``crawler_count``: how many of the ``count`` came from declared crawlers.
+    - ``rate``, ``share``: how many are turned away now, per second and as a share of the requests for pages.
+    - ``is_crowd``: whether far more requests arrive than before. If not, each of them has become more work.
+    - ``server_capacity``: the pages a second that each server answers, if a crowd shows that now.
+    """
+
+    onset_age_s: float
+    count: int
+    crawler_count: int
+    rate: float
+    share: float
+    is_crowd: bool
+    takers: tuple[Taker, ...] = ()
+    server_capacity: float | None = None
+
+    def describe(self) -> str:
+        """Return a phrase with the number of requests and the takers. Its figures are rough, so it rarely changes."""
+        text = f"{format_roughly(self.count)} requests were turned away"
+        if self.crawler_count:
+            is_all = self.crawler_count >= self.count
+            text += f", {'all' if is_all else format_roughly(self.crawler_count)} of them from crawlers"
+        return f"{text}; {self.describe_takers()}" if self.takers else text
+
+    def describe_takers(self) -> str:
+        """Return a phrase such as "GET /report takes 80 % of the application's time"."""
+        return " and ".join(taker.describe() for taker in self.takers) + " of the application's time"
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the overload as stable JSON data."""
+        return {
+            "turned_away": self.count,
+            "crawlers_turned_away": self.crawler_count,
+            "turned_away_per_s": round(self.rate, 2),
+            "share": round(self.share, 3),
+            "since_s": round(self.onset_age_s),
+            "takers": [{"kind": each.kind, "name": each.name, "share": round(each.share, 2)} for each in self.takers],
+        }
+
+
+@dataclass(frozen=True, slots=True)
 class CheckResults:
-    """The named URLs that failed at the Unix time ``at_s``, by application."""
+    """What a monitoring host knew at the Unix time ``at_s``, by application.
+
+    ``problems`` are the named URLs that fail. ``headroom_warnings`` are those of `core/status/headroom.py`.
+    """
 
     at_s: float = 0.0
     problems: Mapping[str, tuple[Problem, ...]] = field(default_factory=dict)
+    headroom_warnings: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +315,9 @@ class Traffic:
     - ``new_client``: the address of a client that has begun to send many requests, and its share of all requests.
     - ``is_unreachable``: whether the requests have stopped, and the operator's computer cannot connect either.
     - ``problems``: what customers suffer, the worst first. ``is_down`` means that they get almost no page.
+    - ``overload``: the requests that are turned away. They count in no other figure, and are a problem only if
+      visitors are among them.
+    - ``headroom_warning``: why the usual peak would not fit after the loss of a server, or "".
     """
 
     application: str
@@ -253,15 +331,20 @@ class Traffic:
     is_unreachable: bool = False
     problems: tuple[Problem, ...] = ()
     is_down: bool = False
+    overload: Overload | None = None
+    headroom_warning: str = ""
 
     @property
     def state(self) -> str:
-        """What customers get: "served", "slow", "failing" or "down". Status, alerts and the console all use this."""
+        """What customers get: "served", "slow", "busy", "failing" or "down". Status, alerts and console use this."""
         if self.is_down:
             return "down"
-        if self.is_failing or any(problem.harm is not Harm.SLOW for problem in self.problems):
+        harms = {problem.harm for problem in self.problems}
+        if self.is_failing or harms - {Harm.SLOW, Harm.BUSY}:
             return "failing"
-        return "slow" if self.problems else "served"
+        if Harm.BUSY in harms:
+            return "busy"
+        return "slow" if harms else "served"
 
     @property
     def is_failing(self) -> bool:
@@ -295,6 +378,8 @@ class Traffic:
             text += " in the last seconds"
         if self.usual_rate and not 0.5 < self.rate / self.usual_rate < 2:
             text += f" (before: {_format_rate(self.usual_rate)}/s)"
+        if self.overload and self.overload.rate:
+            text += f", {_format_rate(self.overload.rate)}/s more turned away"
         if self.median_ms:
             text += f", median {self.median_ms} ms"
             if self.usual_median_ms and self.median_ms > 2 * self.usual_median_ms:
@@ -327,6 +412,8 @@ class Traffic:
             "median_ms": self.median_ms,
             "failing": self.is_failing,
             "troubles": troubles,
+            "overload": self.overload and self.overload.as_json(),
+            "headroom_warning": self.headroom_warning or None,
         }
 
 

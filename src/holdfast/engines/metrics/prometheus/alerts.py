@@ -100,8 +100,18 @@ def _warning_alert(code: Code, for_s: int, urgent: bool = False) -> Alert:
 HOST_ALERTS = (
     _request_alert("RequestsFail"),
     _request_alert("RequestsSlow", urgent=False),
+    _request_alert("VisitorsTurnedAway"),
     _request_alert("TrafficStopped"),
     _request_alert("CheckFails"),
+    Alert(
+        "PeakOutgrowsServers",
+        f"max by (application) (holdfast_application_headroom_warning {_JUDGED_LATELY})",
+        "{{ $labels.application }}: "
+        + _verdict_template("headroom_warning", 'what!=""', "{{ .Labels.what }}", "its usual peak needs all servers"),
+        "add a server, or make the busiest pages cheaper; holdfast drill load --failures measures what remains",
+        # A judge that has restarted needs some minutes to know it again.
+        keep_s=900,
+    ),
     _warning_alert(Code.WORKERS_STALLED, for_s=0, urgent=True),
     # Two health checks in a row must see it. A frequent job that a failover has hit succeeds again before that.
     _warning_alert(Code.JOB_FAILED, for_s=75),

@@ -50,8 +50,6 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     judges = Peer(REQUESTS_PORT, "judgement of requests")
     if host.name not in server_hosts(spec, layer):
         return Declaration((exporter_offer,), peers=(judges,))
-    applications = Need("http", starts_first=False, optional=True, connects=False)
-    checked = (applications,) if MetricsOptions.of(layer).checks else ()
     return Declaration(
         offers=(
             exporter_offer,
@@ -64,7 +62,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Need("metrics", starts_first=False),
             Need("alerts", starts_first=False),
             Need("scrape-route", starts_first=False, optional=True),
-            *checked,
+            Need("http", starts_first=False, optional=True, connects=False),
         ),
         peers=(Peer(MESH_PORT, "deduplication of alert notifications"), judges),
         identities=("metrics",),

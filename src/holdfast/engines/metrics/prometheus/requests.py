@@ -6,13 +6,14 @@ from dataclasses import asdict
 from urllib.parse import urlsplit
 
 from holdfast.common.domains import covers
+from holdfast.common.grouping import group_by_key
 from holdfast.core.contract.context import Context, Neighbour
 from holdfast.core.contract.hooks.monitoring import Check
 from holdfast.core.contract.kinds import HttpTerms
 from holdfast.core.contract.parts import Effect, File, Package, Part, escape_marks, running_unit
 from holdfast.core.contract.programs import NODE, code_digest, code_digest_file
 from holdfast.core.contract.templates import render
-from holdfast.engines.metrics.prometheus.build import EXPORTER_PORT, FOLDER, REQUESTS_PORT, TLS
+from holdfast.engines.metrics.prometheus.build import EXPORTER_PORT, FOLDER, REQUESTS_PORT, SERVER_PORT, TLS
 from holdfast.engines.metrics.prometheus.spec import MetricsOptions, server_hosts
 
 UNIT = "prometheus-requests.service"
@@ -42,12 +43,21 @@ def build_judging_parts(context: Context, neighbours: tuple[Neighbour, ...]) -> 
         "has_other_site": bool(spec.sites),
         "entrances": [spec.edge.vip] if has_own_vip else [spec.host(name).address for name in edges],
         "checks": [check.model_dump() | {"application": _find_application(context, check)} for check in checks],
+        "servers": _list_servers(context) if is_judge else {},
+        "prometheus": f"{context.host.name}:{SERVER_PORT}" if is_judge else "",
     }
     collector_digest = code_digest(traffic.function.partition(":")[0]) if traffic else ""
     yield from [Package("curl")] if checks else []
     yield File(SETTINGS, escape_marks(json.dumps(settings, indent=1)) + "\n", unit=UNIT, effect=Effect.RESTART)
     yield code_digest_file(UNIT, "prometheus requests", settings=collector_digest)
     yield from running_unit(UNIT, render(__package__, "requests.service.j2", node=NODE, settings=SETTINGS))
+
+
+def _list_servers(context: Context) -> dict[str, list[str]]:
+    """Return the hosts of each application that serves on several at once. A single instance moves as a whole."""
+    bindings = (binding for binding in context.bindings_of(HttpTerms) if not binding.offer.terms.is_single)
+    hosts = group_by_key((binding.server.component, binding.server.host) for binding in bindings)
+    return {name: sorted(set(hosts[name])) for name in sorted(hosts) if len(set(hosts[name])) > 1}
 
 
 def _find_application(context: Context, check: Check) -> str:

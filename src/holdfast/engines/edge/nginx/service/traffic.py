@@ -6,25 +6,36 @@ sample of that range is read, and the counts are scaled up to the whole range.
 
 import json
 import os
-import re
 import time
 from base64 import b64decode
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from http import HTTPStatus
 from math import ceil
 from pathlib import Path
 from typing import Any, BinaryIO
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import AGES_S, CHECK_AGENT, classify_request, generalize_path
-from holdfast.engines.edge.nginx.service.requests import describe_request, is_about_application
+from holdfast.core.contract.hooks.traffic import (
+    AGES_S,
+    BUSY_MODE,
+    CHECK_AGENT,
+    classify_request,
+    generalize_path,
+    is_asset,
+)
+from holdfast.engines.edge.nginx.service.requests import (
+    LOGGED_TIME,
+    describe_request,
+    is_about_application,
+    is_turned_away,
+)
 from holdfast.host import files
 from holdfast.host.collectors import parse_validity, read_text
 from holdfast.host.errors import HostError
 
-_TIME = re.compile(rb'"at":"([\d.]+)"')
 _SWITCHING_PROTOCOLS = 101
 # The current state of the site is judged from the buckets up to this age, so they get larger samples.
 _RECENT_S, _RECENT_SAMPLE_FACTOR = 60, 4
@@ -84,8 +95,8 @@ def _read_expiry_s(certificate: str) -> float | None:
 def _sample_buckets(log: BinaryIO, now_s: float, sample_bytes: int) -> Iterator[tuple[int, list[bytes], float]]:
     """Yield each bucket's index, samples of its lines, and the factor that scales each sample to the bucket.
 
-    Each kind of line gets a sample of its own. Otherwise a busy application would crowd out a quiet one, and page
-    views would crowd out payments.
+    Each kind of line gets a sample of its own. Otherwise a busy application would crowd out a quiet one, page
+    views would crowd out payments, and refusals would crowd out answers.
     """
     end = os.fstat(log.fileno()).st_size
     for index, age_s in enumerate(AGES_S[1:]):
@@ -102,9 +113,10 @@ def _sample_buckets(log: BinaryIO, now_s: float, sample_bytes: int) -> Iterator[
         end = start
 
 
-def _kind_of(line: bytes) -> tuple[bytes, bool]:
-    """Return a line's application, and whether its method is GET."""
-    return line.rpartition(b'"application":"')[2].partition(b'"')[0], b'"method":"GET"' in line
+def _kind_of(line: bytes) -> tuple[bytes, bool, bool]:
+    """Return a line's application, whether its method is GET, and whether it was turned away."""
+    application = line.rpartition(b'"application":"')[2].partition(b'"')[0]
+    return application, b'"method":"GET"' in line, is_turned_away(line)
 
 
 def _find_offset(log: BinaryIO, time_s: float, end: int) -> int:
@@ -115,7 +127,7 @@ def _find_offset(log: BinaryIO, time_s: float, end: int) -> int:
         # Skip to the first line that starts at or after `middle`.
         log.seek(max(middle - 1, 0))
         line_start = (middle - 1 + len(log.readline())) if middle else 0
-        match = _TIME.search(log.readline())
+        match = LOGGED_TIME.search(log.readline())
         if line_start >= end or (match and float(match[1]) >= time_s):
             high, offset = middle, min(line_start, end)
         else:
@@ -126,10 +138,16 @@ def _find_offset(log: BinaryIO, time_s: float, end: int) -> int:
 def _list_keys(request: Mapping[str, str], hosts_by_address: Mapping[str, str]) -> Iterator[str]:
     """Yield the keys of `Bucket.counts` under which a request counts."""
     status, duration_s = int(request["status"]), float(request["seconds"])
-    if request.get("mode"):
+    mode = request.get("mode")
+    if mode and mode != BUSY_MODE:
         yield "closed"
-    # Skip WebSockets and maintenance pages ("mode" is set): their long durations and 503s are expected.
-    if status == _SWITCHING_PROTOCOLS or request.get("mode") or request.get("agent") == CHECK_AGENT:
+        return
+    # A WebSocket lasts as long as its visitor stays.
+    if status == _SWITCHING_PROTOCOLS or request.get("agent") == CHECK_AGENT:
+        return
+    # With another status, the visitor has got a cache's old copy instead.
+    if mode and status == HTTPStatus.SERVICE_UNAVAILABLE:
+        yield from ("busy", "busy.crawler" if request.get("crawler") else f"busy.client {request['client']}")
         return
     # Skip the responses that nginx gives without asking an application: redirects to HTTPS, and 404s for scanners.
     if status in (308, 404) and not request["server"]:
@@ -139,6 +157,8 @@ def _list_keys(request: Mapping[str, str], hosts_by_address: Mapping[str, str]) 
     rounded_ms = float(f"{duration_ms:.2g}")
     duration = f"ms {rounded_ms:.0f}"
     yield from ("requests", duration, f"client {request['client']}")
+    if not is_asset(request["uri"]):
+        yield "pages"
     for outcome in classify_request(status, duration_s):
         path = generalize_path(request["uri"])
         yield from (outcome.name, f"{outcome.name}.{duration}", f"{outcome.name}.status {status}")

@@ -25,7 +25,11 @@ MAX_ACTIONS, MAX_STATEMENTS = 2000, 8
 USAGE_CHARTS = ("Processors", "Memory", "Disk")
 # Each chart of an application: its title, its unit, and the metric and further labels of each of its curves.
 APPLICATION_CHARTS = (
-    ("Requests", "per second", {"all": ("requests_per_second", "")}),
+    (
+        "Requests",
+        "per second",
+        {"admitted": ("requests_per_second", ""), "turned away": ("turned_away_per_second", "")},
+    ),
     ("Failed requests", "per second", {"failed": ("failures_per_second", "")}),
     (
         "Response time",

@@ -169,6 +169,8 @@ def _describe_application(name: str, verdicts: Snapshot) -> JsonObject:
         "causes": select("cause"),
         "requests": next((row["value"] for row in select("requests_per_second")), None),
         "failures": next((row["value"] for row in select("failures_per_second")), None),
+        "turned_away": next((row["value"] for row in select("turned_away_per_second")), None),
+        "notes": [row["what"] for row in select("note")],
         "median_s": next((row["value"] for row in select("response_seconds") if row["quantile"] == "0.5"), None),
     }
 

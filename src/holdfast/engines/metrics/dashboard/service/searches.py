@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.core.contract.hooks.logs import ERROR_PATTERN, TRACE_GAP, TRACE_PATTERN, WARNING_PATTERN
-from holdfast.core.contract.hooks.traffic import ABANDONED_AFTER_S, CHECK_AGENT, CLIENT_CLOSED
+from holdfast.core.contract.hooks.traffic import ABANDONED_AFTER_S, BUSY_MODE, CHECK_AGENT, CLIENT_CLOSED
 
 from .parameters import QueryParameters, read_application, read_period
 from .sources import Sources
@@ -16,9 +16,9 @@ LOG_FIELDS = ("_time", "host", "unit", "program", "severity", "_msg")
 ENTRIES_PER_PAGE, MAX_LINES_PER_PAGE, MAX_PATHS = 200, 2000, 8
 # A quoted phrase, or a word.
 TERM = re.compile(r'"([^"]+)"|(\S+)')
-# As `classify_request` has it.
+# As `classify_request` has it. A request that was turned away has not failed.
 FAILED_REQUEST = (
-    "(http.status:>=500 -http.status:in(501, 505) "
+    f"(http.status:>=500 -http.status:in(501, 505) -http.mode:={BUSY_MODE} "
     f"or http.status:={CLIENT_CLOSED} http.seconds:>={ABANDONED_AFTER_S:g})"
 )
 IS_ERROR = f"(level:<=3 or {FAILED_REQUEST} or -file:=http _msg:~{json.dumps(ERROR_PATTERN)})"

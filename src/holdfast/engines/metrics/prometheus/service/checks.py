@@ -6,7 +6,15 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from holdfast.common.grouping import group_by_key
-from holdfast.core.contract.hooks.traffic import CHECK_AGENT, CLIENT_CLOSED, LASTING_S, CheckResults, Harm, Problem
+from holdfast.core.contract.hooks.traffic import (
+    BUSY_MODE,
+    CHECK_AGENT,
+    CLIENT_CLOSED,
+    LASTING_S,
+    CheckResults,
+    Harm,
+    Problem,
+)
 from holdfast.host import commands, peers
 
 TIMEOUT_S, CONNECT_TIMEOUT_S = 10, 2
@@ -33,13 +41,17 @@ class Checker:
         self._checks, self._entrances = checks, entrances
         # The time of the first failure, and the number of failures since.
         self._failing: dict[UrlCheck, tuple[float, int]] = {}
+        self._problems: dict[UrlCheck, Problem] = {}
 
     def run(self) -> CheckResults:
-        """Return the checks that fail now, and did so the last time too."""
+        """Return the checks that fail now, and did so the last time too. One that is turned away stays as it was."""
         now_s, by_key = time.time(), {str(index): check for index, check in enumerate(self._checks)}
         results, _ = peers.query_peers(by_key, lambda key: find_failure(by_key[key], self._entrances))
-        failures = {by_key[key]: result for key, result in results.items() if result[0]}
-        earlier, self._failing, problems = self._failing, {}, []
+        failures = {by_key[key]: result for key, result in results.items() if result and result[0]}
+        turned_away = [by_key[key] for key, result in results.items() if result is None]
+        earlier = self._failing
+        self._failing = {check: earlier[check] for check in turned_away if check in earlier}
+        self._problems = {check: self._problems[check] for check in turned_away if check in self._problems}
         for check, (reason, status) in failures.items():
             since_s, count = earlier.get(check, (now_s, 0))
             self._failing[check] = since_s, count + 1
@@ -47,7 +59,7 @@ class Checker:
             url, age_s = check.url.partition("?")[0], now_s - since_s
             # A single failure is no problem yet.
             if count:
-                problem = Problem(
+                self._problems[check] = Problem(
                     Harm.CHECK,
                     url,
                     reason,
@@ -57,14 +69,15 @@ class Checker:
                     statuses=(str(status),) if status else (),
                     example_url=url,
                 )
-                problems.append((check.application, problem))
+        problems = ((check.application, problem) for check, problem in self._problems.items())
         return CheckResults(now_s, {name: tuple(group) for name, group in group_by_key(problems).items()})
 
 
-def find_failure(check: UrlCheck, entrances: Sequence[str]) -> tuple[str, int]:
+def find_failure(check: UrlCheck, entrances: Sequence[str]) -> tuple[str, int] | None:
     """Return what is wrong with the answer of the first entrance that accepts a connection; "" if nothing is.
 
-    The second value is the status that the edge has logged, if that shows the failure; otherwise 0.
+    The second value is the status that the edge has logged, if that shows the failure; otherwise 0. Returns None
+    if the request was turned away, which says nothing about the page.
     """
     for address in entrances:
         result = commands.run(_curl_argv(check, address), TIMEOUT_S + 5).as_text()
@@ -73,6 +86,8 @@ def find_failure(check: UrlCheck, entrances: Sequence[str]) -> tuple[str, int]:
         connect_s, status, mode, error = result.stderr.split("\n", 3)
         if not float(connect_s):
             continue
+        if mode == BUSY_MODE:
+            return None
         if mode:
             # The owner has closed the site, for example for maintenance.
             return "", 0

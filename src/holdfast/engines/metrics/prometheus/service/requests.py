@@ -11,7 +11,8 @@ import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from holdfast.core.status.causes import find_causes
 from holdfast.core.status.examination import list_urls
 from holdfast.core.status.traffic_analysis import assess_logs, list_requests
 from holdfast.engines.metrics.prometheus.service.checks import Checker, UrlCheck
+from holdfast.engines.metrics.prometheus.service.headroom import HeadroomWatch
 from holdfast.engines.metrics.prometheus.service.members import format_sample
 from holdfast.engines.metrics.prometheus.service.verdict import (
     INCIDENT_GAP_S,
@@ -49,6 +51,8 @@ class RequestsSettings:
 
     - ``traffic``: the `Call` that reads the access log; empty if the host is no edge.
     - ``hosts``: the address of each host of this site. ``entrances`` are the addresses at which visitors arrive.
+    - ``servers``: the hosts of each application that serves on several at once.
+    - ``prometheus``: the name and port of a judge's own Prometheus.
     """
 
     address: str
@@ -64,6 +68,8 @@ class RequestsSettings:
     has_other_site: bool
     entrances: tuple[str, ...]
     checks: tuple[UrlCheck, ...]
+    servers: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    prometheus: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +109,7 @@ class Judge:
     def __init__(self, settings: RequestsSettings) -> None:
         self._settings = settings
         self._checker = Checker(settings.checks, settings.entrances)
+        self.headroom = HeadroomWatch(settings.prometheus, partial(_client_context, settings.tls), settings.servers)
         self._examiner = ThreadPoolExecutor(1)
         self._examination: Future[dict[str, list[Lead]]] | None = None
         self._incidents: dict[str, Incidents] = {}
@@ -110,8 +117,8 @@ class Judge:
 
     def judge(self) -> Iterator[str]:
         """Yield the metrics of one round."""
-        settings, checks = self._settings, self._checker.run()
-        if settings.checks:
+        settings, checks = self._settings, replace(self._checker.run(), headroom_warnings=self.headroom.warnings)
+        if settings.checks or checks.headroom_warnings:
             records.write(Path(CHECK_RESULTS), checks)
         logs_by_host, _ = self._ask(settings.edges, Question(), LOG_TIMEOUT_S)
         logs = list(logs_by_host.values())
@@ -182,9 +189,7 @@ class Judge:
         self, hosts: Iterable[str], question: Question, timeout_s: float
     ) -> tuple[dict[str, Data], dict[str, str]]:
         """Return the hosts' answers, and the reasons of those that gave none."""
-        settings = self._settings
-        context = peers.anonymous_tls_context(settings.tls)
-        context.load_cert_chain(settings.tls / "client.crt", settings.tls / "client.key")
+        settings, context = self._settings, _client_context(self._settings.tls)
 
         def ask_host(host: str) -> Data:
             address = settings.hosts[host], settings.port
@@ -193,6 +198,13 @@ class Judge:
                 return next(peers.receive(Data, connection, timeout_s, MAX_ANSWER_BYTES))
 
         return peers.query_peers(hosts, ask_host)
+
+
+def _client_context(folder: Path) -> ssl.SSLContext:
+    """Return a context with the present certificate for metrics. Certificates are renewed while a judge runs."""
+    context = peers.anonymous_tls_context(folder)
+    context.load_cert_chain(folder / "client.crt", folder / "client.key")
+    return context
 
 
 def _onset_age_s(traffic: Traffic) -> float:
@@ -208,6 +220,8 @@ def main(settings_path: str) -> None:
         settings.textfile.unlink(missing_ok=True)
         threading.Event().wait()
     judge = Judge(settings)
+    if settings.servers:
+        peers.run_in_background(judge.headroom.watch)
     for _ in polls(FOREVER, INTERVAL_S):
         files.replace(settings.textfile, "".join(judge.judge()))
 

@@ -6,12 +6,18 @@ from itertools import count
 
 from holdfast.core.contract.hooks.diagnosis import SICK_SERVICE, Lead
 from holdfast.core.contract.hooks.traffic import Harm, Problem, Request, Traffic
+from holdfast.core.status.overload import is_admitted_page
 from holdfast.core.status.problems import is_unanswered
 from holdfast.core.status.traffic_analysis import weighted_quantile
 from holdfast.engines.metrics.prometheus.service.members import format_sample
 
 # The alert of each harm. All others raise RequestsFail.
-_ALERTS = {Harm.SLOW: "RequestsSlow", Harm.STOPPED: "TrafficStopped", Harm.CHECK: "CheckFails"}
+_ALERTS = {
+    Harm.SLOW: "RequestsSlow",
+    Harm.STOPPED: "TrafficStopped",
+    Harm.CHECK: "CheckFails",
+    Harm.BUSY: "VisitorsTurnedAway",
+}
 _WINDOW_S, _MAX_CAUSES, _MAX_TEXT_LENGTH = 30, 3, 400
 # Visitors choose paths and parts of log lines. Chat services would read <…> and […](…) as mentions and links.
 _NO_MARKUP = str.maketrans("<>[]", "‹›()")
@@ -66,6 +72,11 @@ def format_verdict(traffic: Traffic, incidents: Incidents, finding: Finding) -> 
         trouble = next(trouble for trouble in traffic.shared_troubles if trouble.outcome.is_failure)
         onset_s = traffic.at_s - trouble.onset_age_s
         yield sample("problem", onset_s, rank=0, alert="RequestsFail", route="", what=trouble.describe())
+    if traffic.overload and traffic.state == "served":
+        # Only crawlers, or a single client, are turned away.
+        yield sample("note", 1, what=traffic.overload.describe())
+    if traffic.headroom_warning:
+        yield sample("headroom_warning", 1, what=traffic.headroom_warning)
     for rank, lead in enumerate(finding.causes[:_MAX_CAUSES]):
         texts = {"cause": lead.summary, "evidence": "; ".join(lead.evidence), "remedy": lead.next_command}
         weak = str(lead.weight < SICK_SERVICE).lower()
@@ -75,10 +86,15 @@ def format_verdict(traffic: Traffic, incidents: Incidents, finding: Finding) -> 
 def format_figures(traffic: Traffic, requests: Sequence[Request]) -> Iterator[str]:
     """Yield an application's present rates and response times, estimated from the sampled ``requests``."""
     labels = {"application": traffic.application}
-    recent = [request for request in requests if request.at_s + request.duration_s >= traffic.at_s - _WINDOW_S]
-    for name, group in (("requests", recent), ("failures", filter(is_unanswered, recent))):
+    recent = [request for request in requests if request.end_s >= traffic.at_s - _WINDOW_S]
+    failures, admitted = filter(is_unanswered, recent), filter(is_admitted_page, recent)
+    for name, group in (("requests", recent), ("failures", failures), ("admitted", admitted)):
         rate = sum(request.weight for request in group) / _WINDOW_S
         yield format_sample(f"application_{name}_per_second", labels, round(rate, 3))
+    overload = traffic.overload
+    yield format_sample("application_turned_away_per_second", labels, round(overload.rate, 3) if overload else 0)
+    if overload and overload.server_capacity:
+        yield format_sample("application_server_capacity", labels, round(overload.server_capacity, 3))
     durations_s = [(request.duration_s, request.weight) for request in recent]
     for quantile in (0.5, 0.95) if recent else ():
         duration_s = weighted_quantile(durations_s, quantile)

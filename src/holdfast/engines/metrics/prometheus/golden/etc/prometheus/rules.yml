@@ -73,6 +73,24 @@
      }
     },
     {
+     "alert": "VisitorsTurnedAway",
+     "expr": "max by (application, incident) (holdfast_application_alerting{alert=\"VisitorsTurnedAway\"} and on (host) (time() - holdfast_judged_time_seconds < 120))",
+     "for": "0s",
+     "keep_firing_for": "60s",
+     "labels": {
+      "severity": "critical",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,incident=~\"%s|\",state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,incident=~\"%s|\",alert=\"VisitorsTurnedAway\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "remedy": "{{ with query (printf `holdfast_application_cause{application=%q,incident=~\"%s|\",rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}",
+      "cause": "{{ with query (printf `holdfast_application_cause{application=%q,incident=~\"%s|\",rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}",
+      "runbook": "holdfast runbook visitorsturnedaway",
+      "summary": "{{ $labels.application }}{{ with query (printf `holdfast_application_state{application=%q,incident=~\"%s|\",state=\"down\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }} is down{{ end }}{{ else }}{{ end }}: {{ with query (printf `holdfast_application_problem{application=%q,incident=~\"%s|\",alert=\"VisitorsTurnedAway\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}customers are affected{{ end }}",
+      "description": "{{ with query (printf `holdfast_application_cause{application=%q,incident=~\"%s|\",rank=\"0\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ if eq .Labels.weak \"true\" }}Best lead{{ else }}Most likely cause{{ end }}: {{ .Labels.cause }}{{ with .Labels.evidence }} ({{ . }}){{ end }}{{ end }}{{ else }}No cause has been found yet{{ end }}. What to do: {{ with query (printf `holdfast_application_cause{application=%q,incident=~\"%s|\",rank=\"0\",remedy!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.remedy }}{{ end }}{{ else }}run holdfast diagnose{{ end }}."
+     }
+    },
+    {
      "alert": "TrafficStopped",
      "expr": "max by (application, incident) (holdfast_application_alerting{alert=\"TrafficStopped\"} and on (host) (time() - holdfast_judged_time_seconds < 120))",
      "for": "0s",
@@ -160,6 +178,23 @@
   {
    "name": "host",
    "rules": [
+    {
+     "alert": "PeakOutgrowsServers",
+     "expr": "max by (application) (holdfast_application_headroom_warning and on (host) (time() - holdfast_judged_time_seconds < 120))",
+     "for": "60s",
+     "keep_firing_for": "900s",
+     "labels": {
+      "severity": "warning",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.application }}: {{ with query (printf `holdfast_application_headroom_warning{application=%q,incident=~\"%s|\",what!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}its usual peak needs all servers{{ end }}",
+      "remedy": "add a server, or make the busiest pages cheaper; holdfast drill load --failures measures what remains",
+      "runbook": "holdfast runbook peakoutgrowsservers",
+      "summary": "{{ $labels.application }}: {{ with query (printf `holdfast_application_headroom_warning{application=%q,incident=~\"%s|\",what!=\"\"} and on (host) (time() - holdfast_judged_time_seconds < 120)` $labels.application $labels.incident) | sortByLabel \"rank\" }}{{ with first . }}{{ .Labels.what }}{{ end }}{{ else }}its usual peak needs all servers{{ end }}",
+      "description": "What to do: add a server, or make the busiest pages cheaper; holdfast drill load --failures measures what remains."
+     }
+    },
     {
      "alert": "JobFailed",
      "expr": "max by (host, member, code) (holdfast_member_warning{code=\"JOB_FAILED\"}) == 1",
