@@ -259,7 +259,7 @@ def test_an_interrupted_release_is_no_measure_for_the_next_one(shop):
 def test_going_back_leaves_no_server_drained_that_was_never_changed(shop, words):
     desk, world = shop
     world.broken = {("old", PAGE)}
-    interrupt(desk, "core.apply.converge.kept_idle", after=1)
+    interrupt(desk, "core.apply.converge.switch_over", after=1)
     assert world.drained() == {"b"}
     (desk.folder / "site/page").write_text("old")
     assert (desk.holdfast(*words, "-y")[0], is_old_everywhere(desk, world)) == (Exit.OK, True)
