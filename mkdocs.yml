@@ -71,6 +71,7 @@ nav:
           - Debian packages: how-to/packages.md
           - From a Compose file: how-to/compose.md
           - Several applications: how-to/several-apps.md
+          - Rename, or move data: how-to/move-data.md
           - Move a site in or out: how-to/move-in.md
           - Move a running site in: how-to/move-live.md
           - Import a PostgreSQL database: how-to/move-in-postgres.md

@@ -54,7 +54,7 @@ class Settled(Machine):
             self.live = part["target"]
 
     def _observe(self, request: Data) -> list[Data]:
-        well, sick = http_answer("") | {"notes": [], "created": []}, {"error": "refused"}
+        well, sick = http_answer("") | {"notes": [], "created": [], "stray": {}}, {"error": "refused"}
         found = sick if self.unfit and self.live.endswith(self.unfit) else well
         return [{"event": "answer", "answer": {probe["key"]: found for probe in request["probes"]}}]
 

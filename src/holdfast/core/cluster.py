@@ -22,6 +22,7 @@ from holdfast.core.apply.gate import observe_roles
 from holdfast.core.apply.key_pairs import fetch_public_keys
 from holdfast.core.context import RunContext
 from holdfast.core.contract.hooks.backups import BackupListing
+from holdfast.core.contract.hooks.stores import Store
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import PICTURE, RUNBOOK, Effect
 from holdfast.core.contract.probes import Reading
@@ -43,6 +44,9 @@ from holdfast.core.plan.overview import describe_edits, digest_options
 from holdfast.core.plan.plan import HostState, Plan, describe_stale_plan, is_stale, make_plan, with_roles
 from holdfast.core.status.root_causes import with_root_causes
 from holdfast.core.status.status import NOT_ASKED, Status, derive_status
+from holdfast.core.stores.comparison import StoreComparison
+from holdfast.core.stores.inference import infer_stores
+from holdfast.core.stores.record import read_stores, refuse_empty_starts, write_stores
 from holdfast.features.sites.changes import transition_to
 from holdfast.ssh.connection import Wire
 from holdfast.state import authority, copies
@@ -206,11 +210,16 @@ class Cluster:
         # `before_changes` may pack a large release. It runs in a thread, so that the heartbeat of the cluster's lock
         # continues meanwhile and the lock does not expire.
         await asyncio.to_thread(before_changes)
+        folder = self.vault.path.parent
+        stores = self._compare_stores(read_stores(folder) or ())
+        if stores.recorded:
+            write_stores(folder, stores.stores_during_apply())
         # Save the new secrets before the servers use them: they must not exist only on this computer.
         await self.save_state(ctx, command)
         await converge.pause_old_services(ctx, plan)
         push_state = partial(self.save_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._placeholder_values, push_state)
+        write_stores(folder, stores.stores_after_apply())
         self.vault.store_public_keys(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
 
     async def save_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
@@ -291,6 +300,7 @@ class Cluster:
         refuse_unknown_references(self.file, self.design)
         if not self.is_in_repair:
             refuse_unsafe_applications(self.file, self.design)
+        self._refuse_empty_starts()
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         transition = self._transition()
         if plan.pauses:
@@ -301,6 +311,16 @@ class Cluster:
         if not restarted_members or plan.pauses:
             return plan
         return with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted_members))
+
+    def _refuse_empty_starts(self) -> None:
+        recorded = read_stores(self.vault.path.parent)
+        if recorded is None and (layout := read_layout(self.vault.path.parent)):
+            recorded = infer_stores(self.file, self.design, layout)
+        refuse_empty_starts(self.file, self._compare_stores(recorded or ()))
+
+    def _compare_stores(self, recorded: tuple[Store, ...]) -> StoreComparison:
+        layout = read_layout(self.vault.path.parent)
+        return StoreComparison(recorded, self.design, layout, self.excluded_hosts, self.is_in_repair)
 
     async def connect_any_host(self, host: Host) -> Wire:
         """Connect to a host, which may no longer be in the cluster file. Raises WireError."""

@@ -43,9 +43,11 @@ KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 # The last layout (the record of what runs where) of a cluster that lost all its servers. It is kept because it shows
 # which site numbers already have a folder of off-site backups.
 FORMER_LAYOUT = "former-layout.json"
+# The places in which the applications keep their data. Like that data, it outlasts `holdfast remove`.
+STORES = "stores.json"
 # The number of recent runs whose plans and events are included in the state.
 DETAILED_RUNS = 200
-_TOP_LEVEL_FILES = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
+_TOP_LEVEL_FILES = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STORES, STAMP)
 
 
 def read_stamp(folder: Path) -> Stamp:

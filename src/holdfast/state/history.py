@@ -143,6 +143,12 @@ def read_applied_options(cluster_file: Path) -> dict[str, str]:
     return read_json(max(paths)) if paths else {}
 
 
+def read_applied_name(cluster_file: Path) -> str:
+    """Return the cluster's name as of the latest `OPTIONS_FILE`; "" if it is unknown."""
+    paths = list(runs_folder(cluster_file).glob(f"*/{OPTIONS_FILE}"))
+    return str(read_json(max(paths).with_name("plan.json")).get("cluster", "")) if paths else ""
+
+
 def read_json(path: Path) -> dict[str, Any]:
     """Return the content of a run's JSON file, or {} if the file is missing or was only partly written."""
     try:

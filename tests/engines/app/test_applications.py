@@ -28,7 +28,8 @@ GALERA, POSTGRES = Member("galera", "a"), Member("postgres", "a")
 def test_each_has_its_own_unit_user_port_and_release() -> None:
     made = design()
     parts = {name: made.parts[Member(name, "a")] for name in ("app", "news", "wiki")}
-    assert [part.name for own in parts.values() for part in own if isinstance(part, Unit | User)] == [
+    names = [part.name for own in parts.values() for part in own if isinstance(part, Unit | User)]
+    assert [name for name in names if not name.endswith(".timer")] == [
         *("app", "app.service", "app-news", "app-news.service", "app-wiki", "app-wiki.service")
     ]
     assert [(part.path, part.source) for own in parts.values() for part in own if isinstance(part, Archive)] == [
@@ -178,7 +179,10 @@ def test_a_path_that_is_wrong_is_told_once() -> None:
 
 
 def test_no_application_takes_a_unit_of_the_cluster_itself() -> None:
-    assert {each for each in units(design()) if each.startswith("app-")} == {"app-news.service", "app-wiki.service"}
+    assert {each for each in units(design()) if each.startswith("app-")} == {
+        *("app-news.service", "app-wiki.service"),
+        *(f"{name}-stray-data.timer" for name in ("app", "app-news", "app-wiki")),
+    }
 
 
 def test_a_layer_without_value_is_never_passed_over() -> None:
@@ -313,7 +317,7 @@ def test_the_first_page_of_a_php_site_is_looked_at_before_the_next_server_gets_a
     def asked(text: str) -> list[str]:
         made = design(text)
         member = Member("app", "a")
-        *web_probes, _interruptions = made.components["app"].probes(made.contexts[member])
+        *web_probes, _interruptions, _stray = made.components["app"].probes(made.contexts[member])
         return [probe.collect.options["url"] for probe in web_probes]
 
     assert asked(PHP) == ["http://10.5.0.1:8000/healthz", "http://10.5.0.1:8000/"]

@@ -37,7 +37,7 @@ def file_contents() -> dict[str, str]:
 
 def test_only_the_guard_starts_the_web_server_and_the_workers() -> None:
     units = {part.name for part in build_design(TEXT).parts[MEMBER] if isinstance(part, Unit)}
-    assert units == {"app.service", "app-single.service", "app-sqlite.timer"}
+    assert units == {"app.service", "app-single.service", "app-sqlite.timer", "app-stray-data.timer"}
     contents = file_contents()
     assert "shop" not in contents["app.service"].partition("ExecStart=")[2].splitlines()[0]
     assert "[Install]" not in contents["app-instance.service"]

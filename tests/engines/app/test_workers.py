@@ -34,7 +34,7 @@ def files(made: Design) -> dict[str, str]:
 def test_what_runs_once_is_started_by_the_guard_only() -> None:
     made = design()
     units = {part.name for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
-    assert units == {"app.service", "app-worker-mail.service", "app-single.service"}
+    assert units == {"app.service", "app-worker-mail.service", "app-single.service", "app-stray-data.timer"}
     found = files(made)
     assert "Wants=app-worker-import.service app-scheduler.service\n" in found["app-single.target"]
     for name in ("app-worker-import.service", "app-job-clean.service"):
@@ -124,7 +124,8 @@ def test_each_says_how_long_it_needs_to_end() -> None:
     found = files(made)
     assert "stop-program program app 1200 0\n" in found["app-worker-mail.service"]
     assert json.loads(found["settings.json"])["jobs"]["clean"]["stop_within_s"] == 7200
-    patience = {part.timeout_s for part in made.parts[Member("app", "a")] if isinstance(part, Unit)}
+    units = (part for part in made.parts[Member("app", "a")] if isinstance(part, Unit))
+    patience = {unit.timeout_s for unit in units if unit.name.endswith(".service")}
     assert patience == {120 + 1200 + 2 * 60}
     with pytest.raises(SpecError, match="a time such as 30s, 5min or 2h"):
         design(text.replace("2h", "2 days"))

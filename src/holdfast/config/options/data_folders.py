@@ -1,10 +1,14 @@
 """The options that name an application's data on disk: its folders, and the volumes of its image."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
-from holdfast.config.fields import DataFolders, ImagePath, LocalFolders, Section
+from holdfast.config.fields import DataFolders, ImagePath, LocalFolders, Section, matching
+
+ScratchPath = Annotated[
+    str, matching(r"(/?(?!\.\.(/|$))[\w.@+ -]+(/|$))+", "a path such as thumbnails or /app/thumbnails")
+]
 
 
 class DataFolderOptions(Section):
@@ -12,6 +16,17 @@ class DataFolderOptions(Section):
 
     files: DataFolders = ()
     local: LocalFolders = ()
+    scratch: tuple[ScratchPath, ...] = Field(
+        default=(),
+        description="Folders or files whose loss does no harm, such as thumbnails. They are neither shared nor "
+        "backed up, and neither `check` nor `status` reports them. Paths are as in `files`, or else absolute.",
+    )
+    start_empty: tuple[str, ...] = Field(
+        default=(),
+        description="The new databases, caches and folders on which the application may start empty, although its "
+        "old data stays elsewhere. `plan` prints the entries when it refuses such an edit. They may be removed after "
+        "the apply.",
+    )
     public: tuple[str, ...] = Field(
         default=(),
         description="What visitors of a static or PHP site may fetch although it is private by default. Name files "
@@ -26,8 +41,8 @@ class DataFolderOptions(Section):
     )
     local_sessions: bool = Field(
         default=False,
-        description="Allows a PHP site on several hosts without a cache. Each host then has its own sessions, so "
-        "visitors lose any login or cart that is kept in one.",
+        description="Allows sessions in files or in memory on several hosts, as in a PHP site without a cache. Each "
+        "host then has its own, so visitors lose any login or cart that is kept in one.",
     )
     allow_shared_sqlite: bool = Field(
         default=False,

@@ -28,6 +28,7 @@ from holdfast.core.contract.hooks.logs import LogSearch
 from holdfast.core.contract.hooks.monitoring import WebConsole
 from holdfast.core.contract.hooks.restore import PreparedReleasesQuery, RecoveryTarget, TargetSearch
 from holdfast.core.contract.hooks.site_state import Term
+from holdfast.core.contract.hooks.stores import Store
 from holdfast.core.contract.hooks.survivor import Survival
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.outage import Loss, Outage, outage_if_all_fail
@@ -115,6 +116,7 @@ class Membership:
     """How members are added and removed while the others serve: `holdfast apply`, `holdfast remove`.
 
     - ``data_folders``: a member's data folders. They are kept when the member leaves.
+    - ``stores``: the places in which an application keeps its data. A plan that loses sight of one is refused.
     - ``disposable_folders``: folders that are deleted when the member leaves, because they are useless outside the
       group and would prevent it from joining again.
     - ``replicated``: whether members copy their data from each other. If so, they join and leave one at a time,
@@ -136,6 +138,7 @@ class Membership:
     """
 
     data_folders: Callable[[Context], tuple[str, ...]] = lambda _context: ()
+    stores: Callable[[Context], Iterable[Store]] = lambda _context: ()
     disposable_folders: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     replicated: bool = False
     archives: Callable[[Spec, Layer], tuple[str, ...]] = lambda _spec, _layer: ()

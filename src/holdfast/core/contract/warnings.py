@@ -39,6 +39,7 @@ class Code(Enum):
     RELEASE_UNVERIFIED = "the files of a release have not been checked against a manifest"
     INSTANCE_MOVED = "an application with `single: true` kept exiting on this host, and has moved to another"
     SQLITE_ON_SHARED_VOLUME = "an application keeps an SQLite database in a shared folder"
+    STRAY_DATA = "an application keeps data that only one host has, in a place that the cluster file does not name"
     WORK_KILLED = "a request, worker or job of an application was killed before it had finished"
     WORKERS_STALLED = "an application's workers run, but make no progress"
     JOB_FAILED = "the last run of a scheduled job failed"
@@ -108,6 +109,7 @@ DATA_AT_RISK_CODES = frozenset(
         Code.RESTORE_TEST_FAILED,
         Code.SETTINGS_DRIFT,
         Code.STORAGE_UNPROTECTED,
+        Code.STRAY_DATA,
         Code.TABLE_NOT_REPLICATED,
     }
 )

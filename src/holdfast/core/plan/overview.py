@@ -27,7 +27,12 @@ def digest_options(spec: Spec) -> dict[str, str]:
         for option, value in options.items():
             entries = {f".{key}": entry for key, entry in value.items()} if isinstance(value, dict) else {"": value}
             values |= {f"{path}.{option}{key}": entry for key, entry in entries.items()}
-    return {path: sha256(json.dumps(value, sort_keys=True).encode()).hexdigest() for path, value in values.items()}
+    return {path: digest_option(value) for path, value in values.items()}
+
+
+def digest_option(value: object) -> str:
+    """Return the digest of one option's value."""
+    return sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()
 
 
 def describe_edits(before: Mapping[str, str], after: Mapping[str, str]) -> tuple[str, ...]:

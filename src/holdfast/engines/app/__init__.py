@@ -16,6 +16,7 @@ from holdfast.engines.app.source_check import source_weaknesses
 from holdfast.engines.app.spec import AppOptions, app_data_dir, local_volume_folders, settings_files, source_location
 from holdfast.engines.app.stale_files import delete_stale_files
 from holdfast.engines.app.start_failures import explain_failure, list_sockets_command
+from holdfast.engines.app.stores import stores
 from holdfast.engines.app.weaknesses import outage, weaknesses
 from holdfast.engines.app.workers import find_guard_unit, switch_over
 
@@ -36,7 +37,11 @@ component = Component(
         roles=(INSTANCE_ROLE,), switchover=switch_over, applies_to=lambda layer: AppOptions.of(layer).single
     ),
     membership=Membership(
-        data_folders=lambda context: (app_data_dir(context.layer), *local_volume_folders(context.spec, context.layer))
+        data_folders=lambda context: (
+            app_data_dir(context.layer),
+            *local_volume_folders(context.spec, context.layer),
+        ),
+        stores=stores,
     ),
     rules=Rules(
         check=check,

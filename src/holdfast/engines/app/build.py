@@ -65,6 +65,7 @@ from holdfast.engines.app.spec import (
     working_dir,
 )
 from holdfast.engines.app.static import static_command, static_parts
+from holdfast.engines.app.stray_data import stray_parts
 from holdfast.engines.app.units import (
     UnitRole,
     memory_limit_parts,
@@ -191,6 +192,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_release_parts(context),
         *_web_unit_parts(context),
         *worker_parts(context),
+        *stray_parts(layer),
     )
 
 

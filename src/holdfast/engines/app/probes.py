@@ -32,6 +32,7 @@ from holdfast.engines.app.readings import (
     read_page,
     read_single_workers,
     read_sqlite_report,
+    read_stray_report,
     read_worker_states,
 )
 from holdfast.engines.app.shared_folders import sqlite_report
@@ -48,6 +49,7 @@ from holdfast.engines.app.spec import (
     port_of,
     web_unit,
 )
+from holdfast.engines.app.stray_data import stray_report
 from holdfast.engines.app.workers import guard_command, guard_unit_name, workers_by_unit
 
 # The probe of a single instance also queries etcd, which may take two seconds while one of etcd's hosts is down.
@@ -72,6 +74,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     collect_notes = Call("holdfast.host.interruptions:collect", {"application": context.layer.name})
     reports = (*_sqlite_probes(context), Probe("interruptions", collect_notes, read_interruptions))
+    reports += (Probe("stray", host_state(documents={"stray": stray_report(context.layer)}), read_stray_report),)
     if options.image:
         collect_dates = Call(f"{__package__}.service.image_age:collect", {"image": current_release(context.layer)})
         reports += (Probe("image", collect_dates, read_image_age),)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
+from holdfast.common.text import format_list
 from holdfast.config.options.volumes import SHARED_SQLITE_REMEDY
 from holdfast.core.contract.probes import (
     IMAGE_BASE_FACT,
@@ -24,6 +25,8 @@ from holdfast.core.contract.warnings import Code, CodedWarning, by_code
 INSTANCE_ROLE = "instance"
 # How many characters of an error response are quoted.
 _QUOTED_CHARS_MAX = 200
+# How many characters of a path are quoted.
+_PATH_CHARS_MAX = 80
 # A job that starts this long after its scheduled time is late.
 _LATE_S = 120
 # A worker with more restarts than this is reported as failing repeatedly.
@@ -100,6 +103,17 @@ def read_sqlite_report(answer: Answer) -> Reading:
         return Reading(State.OK)
     text = f"a shared folder will damage SQLite ({answer['sqlite'][:_QUOTED_CHARS_MAX]}): {SHARED_SQLITE_REMEDY}"
     return Reading(State.OK, warnings={Code.SQLITE_ON_SHARED_VOLUME: text})
+
+
+def read_stray_report(answer: Answer) -> Reading:
+    """Read the places with data that the cluster file does not name. A visitor may have chosen their names."""
+    if not (places := [ascii(place[:_PATH_CHARS_MAX]) for place in answer["stray"].get("places", ())]):
+        return Reading(State.OK)
+    text = (
+        f"the data in {format_list(places, limit=5)} is on this host only, and in no backup: name its folder under "
+        "`files` (in a container: `volumes`), or under `scratch` if it may be lost"
+    )
+    return Reading(State.OK, warnings={Code.STRAY_DATA: text})
 
 
 def read_interruptions(answer: Answer) -> Reading:

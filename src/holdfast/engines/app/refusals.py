@@ -3,6 +3,7 @@
 import posixpath
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from holdfast.config.fields import quote_input
 from holdfast.config.options.volumes import SHARED_SQLITE_REMEDY
@@ -12,14 +13,22 @@ from holdfast.engines.app.installer import check_installer
 from holdfast.engines.app.php_syntax import find_calls
 from holdfast.engines.app.pooled_drivers import AppSoftware, find_driver_doubt
 from holdfast.engines.app.shared_folders import find_sqlite_variable
-from holdfast.engines.app.spec import AppOptions, cache_layers_by_variable
+from holdfast.engines.app.spec import AppOptions, app_data_dir, cache_layers_by_variable
+from holdfast.engines.app.stray_data import allows_local_sessions, check_data_paths, find_data_paths, is_inside
+from holdfast.engines.app.stray_rules import is_session
 from holdfast.engines.app.volumes import sharing_remedy
 from holdfast.engines.app.writable import folders_in_code
+
+_LOCAL_SESSIONS = re.compile(
+    r"(?i)(\w*_)?SESSION_+(BACKEND|DRIVER|ENGINE|HANDLER|PROVIDER|STORAGE|STORE|TYPE)=(.*\.)?(files?|filesystem|memory)"
+)
 
 
 def refusals(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
     """Yield the reasons not to deploy an application whose source has the files in ``tree``."""
     yield from _check_unshared_folders(spec, layer)
+    yield from check_data_paths(spec, layer)
+    yield from _check_session_variables(spec, layer)
     yield from _check_sessions(spec, layer, tree)
     yield from _check_sqlite(spec, layer, tree)
     yield from _check_pooled_driver(spec, layer, tree)
@@ -43,6 +52,29 @@ def _check_unshared_folders(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield Problem(("layers", layer.name, "files"), message, hint)
 
 
+def _check_session_variables(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    if allows_local_sessions(layer):
+        return
+    for name, text in AppOptions.of(layer).environment.items():
+        if _LOCAL_SESSIONS.fullmatch(f"{name}={text}") and (text == "memory" or not _shares_sessions(spec, layer)):
+            message = f"with {name}={text}, sessions stay on one server, so visitors would lose their login or cart"
+            hint = (
+                "keep them in the database or the cache; or if the site can lose them, write `local_sessions: true`"
+            )
+            yield Problem(("layers", layer.name, "environment", name), message, hint)
+
+
+def _shares_sessions(spec: Spec, layer: Layer) -> bool:
+    """Return whether a shared folder is known to hold an application's session files."""
+    shared = [posixpath.join(app_data_dir(layer), name) for name in AppOptions.of(layer).shared_files(spec)]
+    paths = [path for name, path in find_data_paths(layer).items() if is_session(name)]
+    if any(is_inside(path, shared) for path in paths):
+        return True
+    # Laravel's folder lies in its code, which a container may have anywhere.
+    laravel_folders = ("/storage", "/storage/framework")
+    return any(is_session(posixpath.basename(folder)) or folder.endswith(laravel_folders) for folder in shared)
+
+
 def _check_sessions(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
     options, caches = AppOptions.of(layer), spec.of_kind("cache")
     if not options.php or options.local_sessions or len(layer.hosts) < 2 or cache_layers_by_variable(spec, layer):
@@ -61,9 +93,10 @@ def _check_sessions(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Problem]:
 
 def _uses_sessions(options: AppOptions, tree: Tree) -> bool:
     """Return whether a PHP site starts sessions, or has code that is not in ``tree`` and may do so."""
-    # Laravel keeps sessions in its own way; `weaknesses.py` checks this variable.
     if "SESSION_DRIVER" in options.environment:
-        return False
+        # Laravel keeps sessions in its own way. Its libraries could start PHP's sessions, but do not.
+        own_names = tuple(name for name in tree.names if "vendor" not in name.split("/"))
+        return starts_sessions(replace(tree, names=own_names))
     file_names = {posixpath.basename(name) for name in tree.names}
     # WordPress keeps logins in cookies, but a plugin may start sessions.
     is_wordpress = options.package == "wordpress" or not file_names.isdisjoint(("wp-config.php", "wp-load.php"))

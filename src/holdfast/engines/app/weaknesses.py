@@ -47,20 +47,8 @@ _VARIABLE_MISTAKES = (
         "system programs are not found with this PATH",
         "add :/usr/bin to it",
     ),
-    (
-        r"\w*(UPLOADS?|MEDIA|DATA|STORAGE)_(DIR|FOLDER|PATH|ROOT)=(/var)?/tmp(/.*)?",
-        "this folder is emptied at every restart",
-        "use a folder that is listed in `files`",
-    ),
 )
-_MULTI_HOST_MISTAKES = (
-    (r"\w+=sqlite3?(:.*)?", _SQLITE_HARM, "use the cluster's database"),
-    (
-        r"SESSION_(DRIVER|STORE|TYPE)=(file|filesystem|memory)",
-        "sessions stay on one server, so visitors lose their login or cart",
-        "keep them in the database or the cache",
-    ),
-)
+_MULTI_HOST_MISTAKES = ((r"\w+=sqlite3?(:.*)?", _SQLITE_HARM, "use the cluster's database"),)
 _PROVIDER_SECRET = re.compile(r"(AWS|MAILGUN|OPENAI|PAYPAL|SENDGRID|SENTRY|SMTP|STRIPE|TWILIO)_\w+")
 # Matches the folders in /etc that configure the server itself.
 _SYSTEM_SETTINGS = re.compile(
