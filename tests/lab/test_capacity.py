@@ -29,7 +29,7 @@ HOG = "while :; do :; done"
 
 def load(cluster: LabCluster, *options: str) -> dict[str, Any]:
     """Measure the capacity of the cluster as it is now; return what was found with all hosts."""
-    found: dict[str, Any] = cluster.data("drill", "load", "-y", *options)["capacity"][0]
+    found: dict[str, Any] = cluster.data("drill", "load", "-y", "--crowd", "0", *options)["capacity"][0]
     return found
 
 

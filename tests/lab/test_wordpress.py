@@ -101,7 +101,7 @@ def test_readers_and_editors_hardly_notice_that_a_server_dies(
     assert editor.is_logged_in()
     assert b"Half a sentence" in editor.ask(f"/wp-admin/post.php?post={draft}&action=edit")
     assert [path for path, own in uploads.items() if editor.ask(path) != own] == []
-    assert seen["failed"] <= seen["requests"] / 100, seen
+    assert seen["failed"] + seen["turned_away"] <= seen["requests"] / 100, seen
     with measured.in_time():
         assert longest_s < WAIT_S
 

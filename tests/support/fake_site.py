@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -46,3 +47,26 @@ class Site:
         later = sorted((number, key) for key, number in self.orders.items() if number > after)
         page = later[: min(limit, self.page)]
         return answer(200, {"orders": [{"id": number, "idempotency_key": key} for number, key in page]})
+
+
+@dataclass
+class BusySite(Site):
+    """A site with room for so many pages a second. It turns further readers away, or else answers nobody any more."""
+
+    pages_per_s: float = 30
+    collapses: bool = False
+    _served_s: list[float] = field(default_factory=list)
+
+    async def ask(self, method: str, path: str, *, timeout_s: float, **options: Any) -> HttpResponse:
+        now_s = time.monotonic()
+        self._served_s = [at_s for at_s in self._served_s if at_s > now_s - 0.2]
+        is_full = len(self._served_s) >= 0.2 * self.pages_per_s
+        self._served_s += [now_s] if self.collapses or not is_full else []
+        if is_full and self.collapses:
+            raise UnansweredError(f"no answer within {timeout_s:g} s")
+        if is_full and method == "GET":
+            return HttpResponse(503, {"x-holdfast-mode": "busy", "retry-after": "5"}, b"")
+        return await super().ask(method, path, timeout_s=timeout_s, **options)
+
+    async def close(self) -> None:
+        pass

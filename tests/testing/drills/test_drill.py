@@ -20,10 +20,12 @@ from holdfast.testing.drills.faults.injector import Injector
 from holdfast.testing.drills.judgement import build_record, is_time_promised
 from holdfast.testing.drills.monitoring import monitor
 from holdfast.testing.drills.record import DrillRecord
+from holdfast.testing.drills.report.terminal import drill_summary_lines
 from holdfast.testing.drills.scenario import PlannedFault, Scenario
+from holdfast.testing.load import crowd
 from tests.support.cluster_files import build_design, cluster_file
 from tests.support.fake_monitoring import Machines
-from tests.support.fake_site import Site
+from tests.support.fake_site import BusySite, Site
 
 OUT_S = 1.5
 
@@ -35,9 +37,11 @@ class Visited(Site):
         pass
 
 
-def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -> DrillRecord:
-    """Play a drill that takes the wiki out and leaves the shop alone."""
-    sites = {"shop": Visited(), "wiki": Visited(shop=False)}
+def record(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0, crowded: Site | None = None
+) -> DrillRecord:
+    """Play a drill that takes the wiki out and leaves the shop alone, or that sends a crowd to a ``crowded`` shop."""
+    sites = {"shop": crowded or Visited(), "wiki": Visited(shop=False)}
     visited = tuple(Application(name, cast(HttpClient, site)) for name, site in sites.items())
 
     async def inject(_self: Injector, _injection: Injection, _id: str, _undo_after_s: float) -> float:
@@ -73,6 +77,7 @@ def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -
         design, {fault.name: fault}, machines.connect, None, {}, {}, tmp_path, lambda _: None, lambda _: None
     )
     scenario = Scenario("wiki-out", fault.title, (PlannedFault(fault.name, at_s=at_s),))
+    scenario = Scenario("crowd", "a crowd", crowd_s=1.0) if crowded else scenario
     return build_record(asyncio.run(drill.run_drill(environment, scenario, seed=1)), design, "", "")
 
 
@@ -103,6 +108,21 @@ def test_probes_that_time_out_before_a_fault_do_not_end_the_drill(
 
     monkeypatch.setattr(monitor.Monitor, "extend_probe_pause", extend_probe_pause)
     assert [each.hosts for each in record(tmp_path, monkeypatch, at_s).faults] == [("a",)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("collapses", "verdict"), [(False, Verdict.KEPT), (True, Verdict.BROKEN)])
+def test_a_site_may_turn_a_crowd_away_but_must_not_collapse(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, collapses: bool, verdict: Verdict
+) -> None:
+    for name, value in {"STEP_S": 1.0, "FIRST_RATE_PER_S": 50.0, "MAX_GENERATOR_SHARE": 9.0}.items():
+        monkeypatch.setattr(crowd, name, value)
+    monkeypatch.setattr(drill, "make_crowd_client", lambda client: client)
+    found = record(tmp_path, monkeypatch, crowded=BusySite(pages_per_s=100, collapses=collapses))
+    verdicts = {promise.sentence: promise.verdict for promise in found.promises}
+    assert (found.verdict, verdicts["the site goes on serving a crowd"]) == (verdict, verdict), found.reason
+    assert collapses or verdicts["buyers place their orders"] is Verdict.KEPT
+    assert "were turned away" in " ".join(line.text.plain for line in drill_summary_lines(found).lines)
 
 
 @pytest.mark.parametrize(("engine", "untimed"), [("postgres", []), ("galera", ["leader-and-standby"])])

@@ -15,12 +15,16 @@ from holdfast.engines.database.postgres.activity import read_activity
 from holdfast.testing.drills.clients import shop
 from holdfast.testing.drills.clients.base import LoadError
 from holdfast.testing.drills.history import Outcome
+from holdfast.testing.load import crowd
 from holdfast.testing.load.bottleneck import find_bottleneck
 from holdfast.testing.load.fixed_rate import Tally, Visit, tally_visits
+from holdfast.testing.load.measure import Capacity
+from holdfast.testing.load.output import capacity_lines
 from holdfast.testing.load.ramp import RateStep, highest_served_rate, next_rate
 from holdfast.testing.load.service import usage
 from holdfast.testing.load.usage import HostUsage, average_activities, usage_between
 from holdfast.testing.load.visitors import Visitors, judge_step
+from tests.support.fake_site import BusySite
 
 IDLE = HostUsage("a", processors=4, busy_share=0.2, stolen_share=0.0, cpu_wait_share=0.1, disk_wait_share=0.05)
 LATE = RateStep(400, was_served=False, p95_s=2.0)
@@ -57,6 +61,30 @@ def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
     assert tally_visits(visits, limit_s=0.5) == Tally(
         5, 2, {"HTTP 502": 2}, late_count=1, median_s=0.1, slowest_s=4.0
     )
+
+
+def test_a_refusal_is_neither_capacity_nor_a_failure() -> None:
+    visits = [*(Visit(10, 0.1) for _ in range(98)), *(Visit(10, None, shop.TURNED_AWAY) for _ in range(2))]
+    step = judge_step(100, visits, started_s=5, limit_s=0.5, generator_cpu_share=0.1)
+    assert (step.was_served, step.failed_count, step.turned_away_count) == (False, 0, 2)
+
+
+@pytest.mark.parametrize(("mode", "outcome"), [("busy", Outcome.FAIL), ("", Outcome.INDETERMINATE)])
+def test_only_the_balancers_refusal_proves_that_nothing_was_ordered(mode: str, outcome: Outcome) -> None:
+    attempt = shop.judge_order(HttpResponse(503, {"x-holdfast-mode": mode}, b""))
+    assert (attempt.outcome, attempt.should_retry) == (outcome, True)
+
+
+@pytest.mark.slow
+def test_a_crowd_is_reported_by_what_visitors_and_buyers_got() -> None:
+    site = BusySite(pages_per_s=50)
+    found = asyncio.run(crowd.send_crowd(site, ("/",), 150, 1.2, buyers=site))
+    assert 0 < found.served_per_s < 70
+    assert (found.visitors.turned_away_count > 60, found.visitors.failed_count) == (True, 0)
+    capacity = Capacity("", 50, (), find_bottleneck(LATE, [IDLE]), 1.0)
+    text = "\n".join(line.text.plain for line in capacity_lines([capacity], "GET /", 0.5, found).lines)
+    assert "a crowd of 3 times as many: of 150 requests a second" in text
+    assert f"buyers: {len(site.orders)} of {len(site.orders)} orders were placed" in text
 
 
 def test_the_first_seconds_do_not_count() -> None:

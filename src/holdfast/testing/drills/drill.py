@@ -26,6 +26,7 @@ from holdfast.testing.drills.raw_data import DrillRun
 from holdfast.testing.drills.record import InjectedFault
 from holdfast.testing.drills.scenario import PlannedFault, Scenario
 from holdfast.testing.drills.statistics import is_keeping_up, is_steady, success_times
+from holdfast.testing.load.crowd import ORDERS_PER_S, Crowd, make_crowd_client, overwhelm
 
 # The types of request (`Request.path`) by which a drill measures an outage. Writes in WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
@@ -88,6 +89,7 @@ class _Drill:
         self.pick_at_random = random.Random(seed).choice  # noqa: S311
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
+        self.crowds: list[Crowd] = []
         self.fault_s = self.healed_s = 0.0
         self.had_lasting_fault = False
         self.site_lost_s: float | None = None
@@ -114,6 +116,7 @@ class _Drill:
             shop_only=self.shop_only,
             ledgers_only=scenario.loses_site,
             changes_files=scenario.changes_files,
+            orders_per_s=ORDERS_PER_S if scenario.crowd_s else None,
         )
 
     def _is_healthy(self, status: Status, since_s: float) -> bool:
@@ -171,6 +174,8 @@ class _Drill:
         tasks = [] if self.scenario.loses_site else [self.maintenance.start()]
         for number, planned_fault in enumerate(self.scenario.faults):
             tasks.append(asyncio.create_task(self._inject_planned(number, planned_fault, self.monitor.status)))
+        if self.scenario.crowd_s:
+            tasks.append(asyncio.create_task(self._send_crowd()))
         try:
             await asyncio.gather(*tasks)
         except (InjectionError, TargetError) as error:
@@ -181,6 +186,20 @@ class _Drill:
         # Use the last fault's end, not the current time, which may include the wait for that fault's evidence.
         last_undone_s = max((fault.to_s for fault in self.faults), default=self.clock())
         self.healed_s = self.clock() if self.scenario.maintenance else last_undone_s
+
+    async def _send_crowd(self) -> None:
+        """Overwhelm the first application, and record that as a fault. It ends by itself if the drill is killed."""
+        design, from_s = self.environment.design.at(self.site), self.clock()
+        application = applications(design, self.environment.ca, self.site)[0]
+        client, is_stopped = make_crowd_client(application.client), self.stop_event.is_set
+        try:
+            self.crowds = await overwhelm(client, application.page, self.scenario.crowd_s, self.say, is_stopped)
+        finally:
+            await client.close()
+        evidence = tuple(crowd.describe() for crowd in self.crowds[-1:])
+        hosts = tuple(member.host for member in design.members_of(application.name))
+        self.faults.append(InjectedFault("crowd", self.scenario.title, "", hosts, from_s, self.clock(), evidence))
+        self.diagnoses.append(f"more requests arrive than {application.name} can serve")
 
     async def _inject_planned(self, number: int, planned_fault: PlannedFault, status: Status | None) -> None:
         """Wait until a fault is due, inject it, and undo it when its time is over."""
@@ -354,6 +373,7 @@ class _Drill:
             loads=self.loads,
             observations=observations,
             site_lost_s=self.site_lost_s,
+            crowds=self.crowds,
         )
 
     async def clean_up(self) -> None:

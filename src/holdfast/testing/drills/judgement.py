@@ -34,6 +34,7 @@ from holdfast.testing.drills.record import (
     worst,
 )
 from holdfast.testing.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
+from holdfast.testing.load.crowd import OVERWHELMED_SHARE, PATIENCE_S, Crowd
 
 # A cache may lose writes that were acknowledged within this time of the start of a fault. An isolated primary accepts
 # writes for at most 3 s: it tolerates 1 s of replication lag, rounds the lag to whole seconds, and checks it once a
@@ -41,6 +42,9 @@ from holdfast.testing.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenari
 CACHE_BOUND_S = 3.5
 # A scenario's ``max_pause_s`` was measured on an idle computer, so it is extended by this factor for a busy one.
 BUSY_COMPUTER_FACTOR = 2.0
+# Under a crowd, a site must serve this share of its best rate, and place this share of the orders at the first try.
+# The shares allow for a lab, in which the crowd itself takes processor time from the servers.
+CROWD_SERVED_SHARE, CROWD_ORDERS_SHARE = 0.5, 0.95
 HistoryT = TypeVar("HistoryT")
 
 
@@ -90,6 +94,9 @@ def _judge_promises(
         yield from judge_recovery_time(paths, limits.rto_s, writes_from_s)
     if scenario.max_pause_s:
         yield from judge_failed_requests(drill.loads.histories)
+    if drill.crowds:
+        yield judge_crowd(drill.crowds)
+        yield from judge_buyers(drill.loads.histories, drill.fault_s, drill.healed_s)
     yield from judge_writes_stop(drill, paths)
     if drill.site_lost_s is None:
         yield from judge_no_loss(paths, safety)
@@ -242,6 +249,28 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple
     measured = f"the last write was acknowledged {write_path.gap_from_s - drill.fault_s:.2f} s after the first fault"
     verdict = Verdict.KEPT if has_stopped else Verdict.BROKEN
     return (Promise("writes stop without a quorum", "before the first fault is undone", measured, verdict),)
+
+
+def judge_crowd(crowds: Sequence[Crowd]) -> Promise:
+    """Check that the site did not collapse under the last crowd, by what it served of the smaller ones."""
+    # The last answers of a short step come after its end, so the site is only known to be this fast.
+    best_per_s = max(each.served_per_s * each.duration_s / (each.duration_s + PATIENCE_S) for each in crowds)
+    crowd = crowds[-1]
+    target, measured = f"{CROWD_SERVED_SHARE * best_per_s:.0f} requests a second", crowd.describe()
+    if crowd.served_per_s >= OVERWHELMED_SHARE * crowd.rate_per_s and not crowd.visitors.turned_away_count:
+        measured += "; this computer cannot send a crowd that is too large"
+    is_kept = best_per_s and crowd.served_per_s >= CROWD_SERVED_SHARE * best_per_s
+    return Promise("the site goes on serving a crowd", target, measured, Verdict.KEPT if is_kept else Verdict.BROKEN)
+
+
+def judge_buyers(requests: Mapping[str, History], from_s: float, to_s: float) -> tuple[Promise, ...]:
+    """Check that the orders of a period were placed at the first try. Returns no promise if there were none."""
+    histories = (history for path, history in requests.items() if without_application(path) == "write order")
+    orders = [order for history in histories for order in history if from_s <= order.intended_s <= to_s]
+    placed = sum(not order.failed_tries for order in orders)
+    verdict = Verdict.KEPT if placed >= CROWD_ORDERS_SHARE * len(orders) else Verdict.BROKEN
+    target, measured = f"{CROWD_ORDERS_SHARE:.0%} at the first try", f"{placed} of {len(orders)}"
+    return (Promise("buyers place their orders", target, measured, verdict),) if orders else ()
 
 
 def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:

@@ -1,6 +1,6 @@
 """The raw data collected during a drill."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from holdfast.testing.drills.clients.loads import Loads
@@ -8,6 +8,7 @@ from holdfast.testing.drills.maintenance import MaintenanceResult
 from holdfast.testing.drills.monitoring.monitor import Observations
 from holdfast.testing.drills.record import InjectedFault
 from holdfast.testing.drills.scenario import Scenario
+from holdfast.testing.load.crowd import Crowd
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +21,7 @@ class DrillRun:
     - ``stop_reason``: why the drill was stopped early, or "".
     - ``read_errors``: the error for each server or client whose data could not be read back at the end.
     - ``site_lost_s``: when the failover to the other site began, or None if no site was abandoned.
+    - ``crowds``: the steps in which a crowd grew, and last the crowd that was held.
     """
 
     scenario: Scenario
@@ -36,3 +38,4 @@ class DrillRun:
     loads: Loads
     observations: Observations
     site_lost_s: float | None
+    crowds: Sequence[Crowd] = ()

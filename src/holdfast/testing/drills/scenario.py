@@ -59,6 +59,7 @@ class Scenario:
     - ``keeps_targets``: whether a target such as ``leader`` always means the host that had this role at the start,
       even if the role has moved since.
     - ``changes_files``: whether a client also changes and reads files in the shared folder, if there is one.
+    - ``crowd_s``: for how long the first application gets more visitors than it can serve; 0 for no crowd.
     """
 
     name: str
@@ -75,6 +76,7 @@ class Scenario:
     uses_both_sites: bool = False
     keeps_targets: bool = False
     changes_files: bool = False
+    crowd_s: float = 0.0
 
     @property
     def loses_site(self) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from holdfast.common.stored_keys import stored_keys
+from holdfast.testing.drills.clients.shop import TURNED_AWAY
 from holdfast.testing.drills.statistics import percentile
 
 
@@ -21,7 +22,7 @@ class Visit:
     reason: str = ""
 
 
-@stored_keys(request_count="requests", failed_count="failed", late_count="late")
+@stored_keys(request_count="requests", failed_count="failed", late_count="late", turned_away_count="turned_away")
 @dataclass(frozen=True, slots=True)
 class Tally:
     """A summary of the requests that were sent at one rate.
@@ -31,6 +32,7 @@ class Tally:
     - ``reasons``: the number of failed requests for each reason, the most frequent reason first.
     - ``late_count``: the number of requests that succeeded, but took longer than the acceptable latency.
     - ``median_s``, ``slowest_s``: the median and the highest latency of the successful requests.
+    - ``turned_away_count``: the number of requests that the balancer refused. They neither failed nor succeeded.
     """
 
     request_count: int
@@ -39,6 +41,12 @@ class Tally:
     late_count: int
     median_s: float
     slowest_s: float
+    turned_away_count: int = 0
+
+    @property
+    def timely_count(self) -> int:
+        """The number of requests that succeeded in time."""
+        return self.request_count - self.failed_count - self.turned_away_count - self.late_count
 
 
 def tally_visits(visits: Sequence[Visit], limit_s: float) -> Tally:
@@ -46,7 +54,8 @@ def tally_visits(visits: Sequence[Visit], limit_s: float) -> Tally:
     latencies_s = [visit.latency_s for visit in visits if visit.latency_s is not None]
     reasons = Counter(visit.reason for visit in visits if visit.latency_s is None)
     late_count = sum(latency_s > limit_s for latency_s in latencies_s)
-    median_s = percentile(latencies_s, 50) or 0.0
+    turned_away_count = reasons.pop(TURNED_AWAY, 0)
+    median_s, slowest_s = percentile(latencies_s, 50) or 0.0, max(latencies_s, default=0.0)
     return Tally(
-        len(visits), reasons.total(), dict(reasons.most_common()), late_count, median_s, max(latencies_s, default=0.0)
+        len(visits), reasons.total(), dict(reasons.most_common()), late_count, median_s, slowest_s, turned_away_count
     )

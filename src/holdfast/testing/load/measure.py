@@ -177,6 +177,7 @@ def stop_services_injection(design: Design, host: str) -> Injection:
 def _format_step(step: RateStep) -> str:
     latency = f"95% answered within {step.p95_s * 1000:.0f} ms" if step.p95_s else "no answer"
     failures = f", {step.failed_count} failed" if step.failed_count else ""
+    failures += f", {step.turned_away_count} turned away" if step.turned_away_count else ""
     return (
         f"{step.rate_per_s:7.0f} requests a second: {latency}{failures}{'' if step.was_served else '  (overloaded)'}"
     )

@@ -17,14 +17,20 @@ MAX_FAILURES = 3
 MIN_RATE_PER_S = 1.0
 
 
-@stored_keys(was_served="kept", p95_s="slow_s", failed_count="failed", generator_cpu_share="asking")
+@stored_keys(
+    was_served="kept",
+    p95_s="slow_s",
+    failed_count="failed",
+    generator_cpu_share="asking",
+    turned_away_count="turned_away",
+)
 @dataclass(frozen=True, slots=True)
 class RateStep:
     """The result of holding one request rate for some seconds.
 
     - ``was_served``: whether the requests were served in time.
     - ``p95_s``: the 95th percentile of the latency.
-    - ``failed_count``: the number of requests that failed.
+    - ``failed_count``: the number of requests that failed. ``turned_away_count`` others were refused by the balancer.
     - ``generator_cpu_share``: the share of one processor that this computer needed to generate the load.
     """
 
@@ -35,6 +41,7 @@ class RateStep:
     p95_s: float = 0.0
     failed_count: int = 0
     generator_cpu_share: float = 0.0
+    turned_away_count: int = 0
 
 
 def highest_served_rate(steps: Sequence[RateStep]) -> float:

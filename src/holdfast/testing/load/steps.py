@@ -15,6 +15,7 @@ from holdfast.testing.drills.clients.endpoints import Application, applications
 from holdfast.testing.drills.environment import Environment
 from holdfast.testing.drills.environment_of_file import environment_of, record_experiment
 from holdfast.testing.drills.steps import confirm_by_name
+from holdfast.testing.load.crowd import CROWD_S, Crowd, make_crowd_client, send_crowd
 from holdfast.testing.load.fixed_rate import Tally
 from holdfast.testing.load.measure import Capacity, CapacityTest
 from holdfast.testing.load.output import capacity_lines, tally_lines
@@ -33,6 +34,7 @@ class LoadOptions:
     - ``latency_limit_s``: a slower response counts as late.
     - ``with_failures``: repeat the search for the highest rate with each host down in turn.
     - ``rate_per_s``: hold this rate for ``duration_s``. If it is None, the test searches for the highest rate.
+    - ``crowd_factor``: after the search, send a crowd of this many times the highest rate, unless it is 0.
     """
 
     app: str
@@ -41,6 +43,7 @@ class LoadOptions:
     with_failures: bool
     rate_per_s: float | None
     duration_s: float
+    crowd_factor: float
 
 
 def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str, object], Page]:
@@ -49,7 +52,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
     design = open_design(file)
     target = _find_application(file, design, options.app)
     environment = environment_of(file, design)
-    confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
+    confirm_by_name(environment, yes, "This slows the running cluster down for some minutes, and turns visitors away")
     # A search for the highest rate keeps a limited number of connections open throughout. A test at a fixed rate
     # must be able to open new connections, because the floating address may move during the test.
     client = (
@@ -65,8 +68,9 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": to_json_data(tally)}
                 return results, tally_lines(tally, workload, latency_limit_s)
             capacities = await _measure_capacities(file, environment, visitors, options.with_failures)
-            lines = capacity_lines(capacities, workload, latency_limit_s)
-            return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, lines
+            crowd = await _exceed_capacity(target, visitors, capacities[0].rate_per_s, options.crowd_factor)
+            found = {"capacity": list(map(to_json_data, capacities)), "crowd": crowd and to_json_data(crowd)}
+            return {"visitors": workload, **found}, capacity_lines(capacities, workload, latency_limit_s, crowd)
         finally:
             await client.close()
 
@@ -112,6 +116,22 @@ async def _measure_capacities(
                 start_rate_per_s = max(1.0, capacities[0].rate_per_s / 2)
                 capacities.append(await test.find_capacity_without(host.name, start_rate_per_s))
         return capacities
+
+
+async def _exceed_capacity(
+    target: Application, visitors: Visitors, capacity_per_s: float, factor: float
+) -> Crowd | None:
+    """Send ``factor`` times the capacity. Returns None if either is 0."""
+    if not (factor and capacity_per_s):
+        return None
+    say(f"a crowd of {factor * capacity_per_s:.0f} requests a second for {CROWD_S:g} s")
+    # Buyers have connections of their own, or they would wait behind the crowd on this computer.
+    readers, buyers = make_crowd_client(target.client), make_crowd_client(target.client)
+    try:
+        ordering = buyers if visitors.order_every else None
+        return await send_crowd(readers, visitors.pages, factor * capacity_per_s, CROWD_S, ordering)
+    finally:
+        await asyncio.gather(readers.close(), buyers.close())
 
 
 def _find_application(file: Path, design: Design, name: str) -> Application:

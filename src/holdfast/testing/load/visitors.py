@@ -36,12 +36,20 @@ TIMEOUT_FACTOR = 4
 class Visitors:
     """Visitors who read pages. In the sample shop, every tenth request places an order instead.
 
-    ``limit_s`` is the acceptable latency.
+    ``limit_s`` is the acceptable latency. One request in ``order_every`` is an order, or none if that is 0.
+    `detect_workload` sets it, and the ``pages``, for the sample shop.
     """
 
-    def __init__(self, client: HttpRequester, pages: tuple[str, ...], limit_s: float) -> None:
-        self._client, self._pages, self._max_latency_s = client, pages, limit_s
-        self._places_orders = False
+    def __init__(
+        self,
+        client: HttpRequester,
+        pages: tuple[str, ...],
+        limit_s: float,
+        order_every: int = 0,
+        judge: shop.PageJudge = shop.judge_capacity_page,
+    ) -> None:
+        self._client, self._max_latency_s, self._judge = client, limit_s, judge
+        self.pages, self.order_every = pages, order_every
         self._visits: list[Visit] = []
         self._last_served_s = 0.0
 
@@ -50,10 +58,9 @@ class Visitors:
 
         Each page is requested once. Raises LoadError if one of these requests fails.
         """
-        self._places_orders = self._pages == ("/",) and await shop.is_sample_shop(self._client)
-        if self._places_orders:
-            self._pages = PAGES
-        for page in self._pages:
+        if self.pages == ("/",) and await shop.is_sample_shop(self._client):
+            self.pages, self.order_every = PAGES, ORDER_EVERY
+        for page in self.pages:
             result = await shop.read_page(self._client, page, TIMEOUT_S, shop.judge_capacity_page)
             if result.outcome is not Outcome.OK:
                 raise LoadError(
@@ -61,9 +68,7 @@ class Visitors:
                     "(choose another page with --page)"
                 )
         return (
-            "page views, with an order as every tenth request"
-            if self._places_orders
-            else f"GET {', '.join(self._pages)}"
+            "page views, with an order as every tenth request" if self.order_every else f"GET {', '.join(self.pages)}"
         )
 
     async def wait_until_served(self) -> None:
@@ -93,13 +98,15 @@ class Visitors:
         await scheduler.stop(2 * self._max_latency_s, hang_up=lambda: None)
         return judge_step(rate_per_s, self._visits, started_s, self._max_latency_s, generator_cpu_share)
 
-    async def run_fixed_rate(self, rate_per_s: float, duration_s: float) -> Tally:
-        """Send requests at a rate for ``duration_s``, even if they fail or are late, and return their tally."""
-        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, TIMEOUT_FACTOR * self._max_latency_s)
-        self._visits = []
-        scheduler.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
+    async def run_fixed_rate(self, rate_per_s: float, duration_s: float, warmup_s: float = 0.0) -> Tally:
+        """Send requests at a rate for ``duration_s``, whatever they get. Return the tally from ``warmup_s`` on."""
+        # However long the limit is, some requests must be able to be late.
+        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, 2 * self._max_latency_s)
+        self._visits, started_s = [], time.monotonic()
+        scheduler.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), started_s)
         await asyncio.sleep(duration_s)
         await scheduler.stop(timeout_s + GIVE_UP_S, hang_up=lambda: None)
+        self._visits = [visit for visit in self._visits if visit.due_s >= started_s + warmup_s]
         return self.current_tally()
 
     def current_tally(self) -> Tally:
@@ -109,13 +116,13 @@ class Visitors:
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
         """Send the request with the sequence number ``number``, scheduled for ``due_s``, and record its result."""
         timeout_s = timeout_s or TIMEOUT_FACTOR * self._max_latency_s
-        if self._places_orders and number % ORDER_EVERY == 0:
+        if self.order_every and number % self.order_every == 0:
             # Vary the product, or all orders would wait for the lock on the same row.
-            product = 1 + (number // ORDER_EVERY) % PRODUCT_COUNT
+            product = 1 + (number // self.order_every) % PRODUCT_COUNT
             result = await shop.place_order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
-            page = self._pages[number % len(self._pages)]
-            judge = shop.judge_shop_page if self._places_orders else shop.judge_capacity_page
+            page = self.pages[number % len(self.pages)]
+            judge = shop.judge_shop_page if self.order_every else self._judge
             result = await shop.read_page(self._client, page, timeout_s, judge)
         latency_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
         self._visits.append(Visit(due_s, latency_s, result.reason))
@@ -126,14 +133,16 @@ class Visitors:
 def judge_step(
     rate_per_s: float, visits: list[Visit], started_s: float, limit_s: float, generator_cpu_share: float
 ) -> RateStep:
-    """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``.
+    """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``, and none be refused.
 
     The step began at ``started_s``. ``generator_cpu_share`` is the share of a processor used by the load generator.
     """
     # If no visit came after the warm-up, all visits are used.
     measured_visits = [visit for visit in visits if visit.due_s >= started_s + WARMUP_S] or visits
     latencies_s = [visit.latency_s for visit in measured_visits if visit.latency_s is not None]
-    timely_count = sum(latency_s <= limit_s for latency_s in latencies_s)
-    was_served = bool(measured_visits) and timely_count >= REQUIRED_SHARE * len(measured_visits)
+    tally = tally_visits(measured_visits, limit_s)
+    # Refusals keep the other requests quick, so a rate above the capacity would otherwise pass.
+    is_timely = bool(measured_visits) and tally.timely_count >= REQUIRED_SHARE * len(measured_visits)
+    was_served = is_timely and not tally.turned_away_count
     p95_s = percentile(latencies_s, 100 * REQUIRED_SHARE) or 0.0
-    return RateStep(rate_per_s, was_served, p95_s, len(measured_visits) - len(latencies_s), generator_cpu_share)
+    return RateStep(rate_per_s, was_served, p95_s, tally.failed_count, generator_cpu_share, tally.turned_away_count)

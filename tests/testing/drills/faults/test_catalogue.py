@@ -65,7 +65,7 @@ def test_drills_strike_faults_that_are_there(layout: str) -> None:
     made, names = scenarios(design(layout)), faults(layout)
     assert len({scenario.name for scenario in made}) == len(made)
     for scenario in made:
-        assert scenario.faults or scenario.maintenance
+        assert scenario.faults or scenario.maintenance or scenario.crowd_s
         assert scenario.maintenance in ("", SWITCHOVER, RELEASE, BAD_RELEASE, APPLY)
         assert scenario.title
         assert "{" not in scenario.title
@@ -76,8 +76,8 @@ def test_drills_strike_faults_that_are_there(layout: str) -> None:
 
 def test_the_fast_suite_is_what_fits_ten_minutes() -> None:
     fast = {scenario.name for scenario in scenarios(design("three")) if scenario.is_in_fast_suite}
-    assert 12 <= len(fast) <= 16
-    assert {"leader-crash", "leader-power-off", "leader-isolated-with-clients", "dcs-quorum-lost"} <= fast
+    assert 12 <= len(fast) <= 17
+    assert {"crowd", "leader-crash", "leader-power-off", "leader-isolated-with-clients", "dcs-quorum-lost"} <= fast
 
 
 def test_a_public_certificate_does_not_hide_the_drill_of_the_floating_address() -> None:

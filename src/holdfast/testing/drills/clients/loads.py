@@ -5,6 +5,7 @@ import gc
 import re
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from holdfast.clients.http import FailoverHttpClient, HttpClient
@@ -51,6 +52,7 @@ class Loads:
         shop_only: bool = False,
         ledgers_only: bool = False,
         changes_files: bool = False,
+        orders_per_s: float | None = None,
     ) -> None:
         """Create the loads for a design. Raises ValueError if ``run_name`` is not valid.
 
@@ -63,10 +65,12 @@ class Loads:
         - ``ledgers_only``: of the SQL loads, run only the ledger, which inserts unique keys. Use this if writes may
           be lost, because the checks of the register and bank loads do not tolerate that.
         - ``changes_files``: add a client of the shared folder.
+        - ``orders_per_s``: replaces the usual rate of the customers' orders.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run_name):
             raise ValueError(f"{run_name!r} is not a valid run name: use 1 to 40 letters, digits and hyphens")
-        pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
+        customer_pace = CustomerPace(reads_per_s=design.spec.drills_pages_per_s)
+        pace = LoadPace(replace(customer_pace, writes_per_s=orders_per_s or customer_pace.writes_per_s))
         self._connections, self._clock = HostConnections(connect), clock
         self._http_clients: list[HttpClient] = []
         self.customers: dict[str, CustomerLoad] = {}

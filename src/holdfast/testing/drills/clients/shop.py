@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from holdfast.clients.http import HttpRequester, HttpResponse
+from holdfast.core.contract.hooks.traffic import BUSY_MODE
 from holdfast.core.contract.probes import parse_json_object
 from holdfast.ssh.connection import NotSentError, UnansweredError
 from holdfast.testing.drills.clients.base import LoadError
@@ -14,6 +15,8 @@ from holdfast.testing.drills.history import Outcome
 
 ORDERS_PATH = "/api/orders"
 PAGE_SIZE = 1000
+# The reason of a request that the balancer has refused, because the application was full.
+TURNED_AWAY = "turned away, because the site is busy"
 
 # The idempotency key and the number of each order.
 Orders = tuple[tuple[str, int], ...]
@@ -38,14 +41,20 @@ class Attempt:
         return self.outcome is Outcome.INDETERMINATE or not self.was_sent
 
 
-async def read_page(
-    client: HttpRequester, path: str, timeout_s: float, judge: Callable[[str, HttpResponse], Attempt]
-) -> Attempt:
+PageJudge = Callable[[str, HttpResponse], Attempt]
+
+
+async def read_page(client: HttpRequester, path: str, timeout_s: float, judge: PageJudge) -> Attempt:
     """Read a page. ``judge`` is called with the path and the response, and decides whether the read succeeded."""
     try:
-        return judge(path, await client.ask("GET", path, timeout_s=timeout_s))
+        response = await client.ask("GET", path, timeout_s=timeout_s)
     except (NotSentError, UnansweredError) as error:
         return Attempt(Outcome.FAIL, reason=str(error))
+    return Attempt(Outcome.FAIL, reason=TURNED_AWAY) if _is_turned_away(response) else judge(path, response)
+
+
+def _is_turned_away(response: HttpResponse) -> bool:
+    return response.status == 503 and response.headers.get("x-holdfast-mode") == BUSY_MODE
 
 
 async def place_order(client: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
@@ -94,7 +103,9 @@ def judge_capacity_page(path: str, response: HttpResponse) -> Attempt:
 
 
 def judge_order(response: HttpResponse) -> Attempt:
-    """Classify the response to an order. Only 4xx proves that nothing was ordered."""
+    """Classify the response to an order. Only 4xx, or the balancer's refusal, proves that nothing was ordered."""
+    if _is_turned_away(response):
+        return Attempt(Outcome.FAIL, reason=TURNED_AWAY, was_sent=False)
     host = response.headers.get("x-served-by", "")
     number = parse_json_object(response.body).get("id")
     if response.status in (200, 201) and isinstance(number, int) and number > 0:

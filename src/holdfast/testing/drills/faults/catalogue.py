@@ -81,6 +81,9 @@ def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Faul
     """Resolve a scenario's faults for a design; return None if the design lacks something it needs."""
     if template.uses_both_sites and not design.spec.sites:
         return None
+    if template.crowd_s:
+        has_visitors = design.spec.edge.vip and members_offering(design, "http")
+        return replace(template, must_keep_leader=bool(design.spec.hosts_of("database"))) if has_visitors else None
     bound_faults = []
     for planned_fault in template.faults:
         name = _resolve_fault_name(planned_fault.fault, design, faults)

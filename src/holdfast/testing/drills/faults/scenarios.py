@@ -31,6 +31,14 @@ SCENARIOS = (
         is_in_fast_suite=True,
     ),
     Scenario(
+        "crowd",
+        "send more visitors than the cluster can serve",
+        promise="the site goes on serving, orders are placed, and no leader moves",
+        is_in_fast_suite=True,
+        must_keep_leader=True,
+        crowd_s=20.0,
+    ),
+    Scenario(
         "router-dead",
         "kill the local router of an application host, then hang it",
         (PlannedFault("local-sql:kill", "app"), PlannedFault("local-sql:hang", "app", at_s=10.0, hold_s=15.0)),
