@@ -127,6 +127,11 @@ class ApplicationOptions(DataFolderOptions, Options):
         """Whether the application queues jobs for programs that run beside its web server."""
         return False
 
+    @property
+    def longest_job_s(self) -> float:
+        """The longest time that a restart waits for one of the application's jobs."""
+        return 0.0
+
 
 class ShardedOptions(Options):
     """Base for sharded engines: there is no leader, and clients connect to all servers."""

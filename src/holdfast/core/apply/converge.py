@@ -15,6 +15,7 @@ from holdfast.core.apply import gate
 from holdfast.core.apply.acting import act, act_on_hosts, install_program, run_concurrently
 from holdfast.core.apply.applications import apply_separately, find_separate_components, select_followers
 from holdfast.core.apply.drain import drained, find_dependent_clients, undrain_members
+from holdfast.core.apply.file_locks import wait_for_file_locks
 from holdfast.core.apply.gate import (
     count_standbys,
     is_leader,
@@ -368,6 +369,7 @@ def _is_step_after_files(part: Part) -> bool:
 
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
+    await wait_for_file_locks(ctx, member)
     # An application restarts with its pooler and with its shared folders.
     async with kept_idle(ctx, (member, *find_dependent_clients(ctx.design, member))):
         await _change_idle_member(ctx, member, changes)

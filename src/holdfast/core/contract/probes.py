@@ -85,6 +85,8 @@ class Reading:
     - ``is_full_copy``: whether the member is receiving a full copy of its data, which may take hours and may pause
       for minutes.
     - ``restart_waits_s``: for each running activity, such as a job, how long a restart waits for it to end.
+    - ``lock_waits_s``: for each host whose restart would end a lock on a shared file that is held here, how long that
+      restart waits.
     - ``restart_counts``: for each program that is restarted when it exits, such as a worker, how often that happened.
     - ``available``: False if this host has nothing to examine. Gates do not wait for such a reading, but it does not
       count as healthy either.
@@ -111,6 +113,7 @@ class Reading:
     progress: Progress | None = None
     has_cause: bool = False
     restart_counts: Mapping[str, int] = field(default_factory=dict)
+    lock_waits_s: Mapping[str, float] = field(default_factory=dict)
     units: tuple[str, ...] = field(default=(), compare=False)
 
     @property
@@ -276,7 +279,8 @@ def merge_readings(readings: tuple[Reading, ...]) -> Reading:
     facts = {key: text for reading in readings for key, text in reading.facts.items()}
     warnings = by_code(warning for reading in readings for warning in reading.warnings.items())
     waits = {activity: seconds for reading in readings for activity, seconds in reading.restart_waits_s.items()}
+    lock_waits = {host: seconds for reading in readings for host, seconds in reading.lock_waits_s.items()}
     timed_out = any(reading.timed_out for reading in readings)
     counts = {program: count for reading in readings for program, count in reading.restart_counts.items()}
     merged = replace(most_severe, role=role, facts=facts, warnings=warnings, timed_out=timed_out)
-    return replace(merged, restart_waits_s=waits, restart_counts=counts)
+    return replace(merged, restart_waits_s=waits, lock_waits_s=lock_waits, restart_counts=counts)

@@ -13,6 +13,7 @@ from holdfast.common.text import unique
 from holdfast.core.apply import converge, removal
 from holdfast.core.apply.acting import act_on_hosts
 from holdfast.core.apply.drain import drain_member, local_services_drained, undrained_after_failure
+from holdfast.core.apply.file_locks import wait_for_file_locks
 from holdfast.core.apply.gate import members_in_roles, observe_members, unhealthy_members, wait_for
 from holdfast.core.apply.idle import kept_idle
 from holdfast.core.context import RunContext
@@ -200,6 +201,7 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
     if member.host in ctx.fleet.wires:
         remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
         disposable_folders = engine.membership.disposable_folders(ctx.design.contexts[member])
+        await wait_for_file_locks(ctx, member)
         kept_units = [part.name for part in remaining_parts if isinstance(part, Unit)]
         draining = local_services_drained(ctx, member) if engine.membership.leaves_first else nullcontext()
         async with undrained_after_failure(ctx, member), kept_idle(ctx, (member,)):

@@ -390,6 +390,11 @@ class AppOptions(ResourceOptions):
         """Whether the application is assumed to keep a queue of tasks, which is the case if it has workers."""
         return bool(self.workers)
 
+    @property
+    def longest_job_s(self) -> float:
+        """The longest time that a restart waits for one of the scheduled jobs."""
+        return max((duration_seconds(job.stop_within) for job in self.schedule.values()), default=0.0)
+
 
 def app_name(layer: Layer) -> str:
     """Return the name of an application's unit, user and folders: "app" for the layer "app", else "app-LAYER"."""

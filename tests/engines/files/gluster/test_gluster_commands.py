@@ -54,6 +54,12 @@ def test_the_client_is_restarted_until_it_has_the_folder(path: Path, monkeypatch
         volume.mount("files.service")
 
 
+def test_options_that_a_busy_server_rejects_are_sent_again(path: Path) -> None:
+    fake(path / "gluster", f'echo "$@" >> {path}/asked; echo Staging failed; [ "$(wc -l < {path}/asked)" = 2 ]')
+    volume.send_options([("client.strict-locks", "on")])
+    assert (path / "asked").read_text() == "--mode=script volume set uploads client.strict-locks on\n" * 2
+
+
 def test_options_for_replicas_wait_for_the_second_brick(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"cluster.quorum-type": "auto", "client.ssl": "on"}
     records.write(

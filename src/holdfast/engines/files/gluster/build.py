@@ -46,6 +46,7 @@ PORT, BRICK_PORT, WITNESS_PORT = 24007, 24010, 24011
 SERVER_UNIT, MOUNT_UNIT = "glusterd.service", "holdfast-files.service"
 RELAY_NAME, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
 UPKEEP_NAME, SCRUB_UNIT = "holdfast-files-upkeep", "holdfast-files-scrub.service"
+FENCE_UNIT = "holdfast-files-fence.service"
 WITNESS_NAME, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
 UNIT_FOLDER = "/etc/systemd/system"
 SETTINGS_FILE = "/etc/glusterfs/holdfast.json"
@@ -96,6 +97,8 @@ OPTIONS = {
     "server.keepalive-interval": "1",
     "server.keepalive-count": "3",
     "server.tcp-user-timeout": "5",
+    # By default a client that returns opens its files again without their locks, and its holders go on writing.
+    "client.strict-locks": "on",
     # An idle client notices a dead server too. Otherwise its next access, such as the start of an application that
     # takes over from that server, would wait for `network.ping-timeout`.
     "client.keepalive-time": "3",
@@ -171,6 +174,7 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher_file(BRICK_PROGRAM, "gluster brick"),
         *_credential_links(),
         *(_server_parts(context) if has_brick else ()),
+        *_fence_parts(context),
         *_mount_parts(context),
         *(_volume_steps(context) if has_brick else ()),
         Step("mount the shared folder", (PROGRAM, "mount", MOUNT_UNIT), check_argv, timeout_s=STEP_TIMEOUT_S),
@@ -253,6 +257,16 @@ def _witness_parts() -> Iterator[Part]:
     service = _render("witness@.service.j2", bricks=BRICKS)
     yield File(f"{UNIT_FOLDER}/{WITNESS_NAME}@.service", service)
     yield from running_unit(f"{WITNESS_NAME}.socket", _render("witness.socket.j2", port=WITNESS_PORT))
+
+
+def _fence_parts(context: Context) -> Iterator[Part]:
+    """Yield the service that kills the holders of lost lock files; see `service/fencing.py`."""
+    if FolderOptions.of(context.layer).locking:
+        applications = applications_using(context.spec, context.layer)
+        names = [app.name for app in applications if context.host.name in app.hosts]
+        # Not arguments of the unit, or a new application would count as a restart of the shared folder.
+        yield File("/etc/glusterfs/applications", "".join(f"{name}\n" for name in names))
+        yield from running_unit(FENCE_UNIT, _render("fence.service.j2", mount=MOUNT_UNIT))
 
 
 def _mount_parts(context: Context) -> Iterator[Part]:

@@ -11,13 +11,15 @@ from holdfast.core.contract.probes import Call, Probe, Reading, State, call_of, 
 from holdfast.engines.files.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT
 from holdfast.engines.files.gluster.inspection import HANG_S, read_lookups
 from holdfast.engines.files.gluster.readings import read_folder
+from holdfast.engines.files.gluster.spec import lock_wait_s
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reports the reachable bricks and the pending heals."""
     brick_host = context.host.name if context.host.name in context.layer.hosts else ""
     units = (SERVER_UNIT, MOUNT_UNIT) if brick_host else (MOUNT_UNIT,)
-    reader = partial(read_folder, brick_host=brick_host)
+    wait_s = lock_wait_s(context.spec, context.layer)
+    reader = partial(read_folder, brick_host=brick_host, host=context.host.name, lock_wait_s=wait_s)
     # The timeout allows for the 3 s during which all access to the folder blocks after a server dies.
     return (Probe("folder", command(PROGRAM, "status"), reader, units, timeout_s=6.0),)
 

@@ -1,6 +1,7 @@
 """Turn the output of `gluster-tool status` into a `Reading`: the health of the shared folder on one host."""
 
 import json
+from dataclasses import replace
 from typing import Any
 
 from holdfast.common.progress import Progress
@@ -19,14 +20,23 @@ SCRUB_RUNNING_MESSAGE = "the copies are being compared after an unclean stop"
 SCRUB_UNIT = "holdfast-files-scrub"
 
 
-def read_folder(output: Output, brick_host: str) -> Reading:
+def read_folder(output: Output, brick_host: str, host: str = "", lock_wait_s: float = 0.0) -> Reading:
     """Judge the folder by its reachable bricks and its pending heals.
 
-    ``brick_host`` is this host's name if it has a brick, and "" otherwise.
+    ``host`` is this host's name; so is ``brick_host`` if it has a brick, and "" otherwise. ``lock_wait_s`` is how
+    long a restart waits if it would end a file lock that is held here.
     """
     if output.exit_code:
         return Reading(State.DOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
     answer = json.loads(output.stdout)
+    needed_hosts = [host] if answer.get("locks") else []
+    if answer.get("locks_at_risk"):
+        needed_hosts += answer["copies"]
+    lock_waits_s = dict.fromkeys(needed_hosts, lock_wait_s) if lock_wait_s else {}
+    return replace(_read_health(answer, brick_host), lock_waits_s=lock_waits_s)
+
+
+def _read_health(answer: dict[str, Any], brick_host: str) -> Reading:
     if cause := answer.get("held_back"):
         remedy = "bring the other servers back; if they are lost, see holdfast runbook"
         return Reading(State.DOWN, reason=f"the brick is held back, as it may be out of date: {cause}", remedy=remedy)

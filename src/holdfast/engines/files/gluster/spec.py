@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from pydantic import Field
 
 from holdfast.common.finding import Finding
+from holdfast.config.fields import Duration, duration_seconds
 from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.folders import SharedFolderOptions, application_uid, applications_using
-from holdfast.config.spec import Layer, Problem, Spec
+from holdfast.config.spec import ApplicationOptions, Layer, Problem, Spec
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 
@@ -17,6 +18,8 @@ BRICK_COUNT = 3
 MAJORITY = 2
 # The measured time from the death of a server until the others continue without it (5.2 s), rounded up.
 FAILOVER_S = 6.0
+# A lock may be held for ever, and must not keep security updates away, so the wait for it has a limit.
+LOCK_WAIT_S = 600.0
 
 
 class FolderOptions(SharedFolderOptions):
@@ -27,11 +30,27 @@ class FolderOptions(SharedFolderOptions):
         description="Lets the holder of a file lock (`flock`) see what other hosts wrote. With false, each host "
         "caches files, so reading is faster, but **changes to a counter or a list in a file get lost**.",
     )
+    lock_wait: Duration | None = Field(
+        default=None,
+        description="How long a restart by `apply` or a patch waits for a file lock that it would end. By default 10 "
+        "minutes, or the longest `stop_within` of the applications' jobs.",
+    )
     any_file_system: bool = Field(
         default=False,
         description="Allows hosts to store the files on a file system other than ext4, or without write barriers. "
         "**A power cut of all servers can then lose the uploads of the last 35 s.**",
     )
+
+
+def lock_wait_s(spec: Spec, layer: Layer) -> float:
+    """Return how long a restart waits for a file lock that it would end."""
+    options = FolderOptions.of(layer)
+    if not options.locking:
+        return 0.0
+    if options.lock_wait:
+        return duration_seconds(options.lock_wait)
+    job_limits_s = (ApplicationOptions.of(app).longest_job_s for app in applications_using(spec, layer))
+    return max((LOCK_WAIT_S, *job_limits_s))
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:

@@ -18,6 +18,7 @@ gluster-tool relay PORT             connect the client's socket (stdin and stdou
 gluster-tool mount UNIT             mount the volume as soon as enough servers answer
 gluster-tool folder UNIT PATH UID [GID]   create the folder of an application
 gluster-tool has PATH               succeed if the volume is mounted and contains PATH; fail if the client hangs
+gluster-tool fence                  watch the mount, and kill the holders of lock files when a lock is lost
 gluster-tool status                 print the volume's status on this host as JSON
 
 With --is-made, a command changes nothing, and succeeds if its work is already done.
@@ -32,6 +33,7 @@ from holdfast.host.errors import HostError
 from . import durability, handles, scrubbing, survivor
 from .admission import require_comparison
 from .facts import read_settings
+from .fencing import fence_lost_locks
 from .glusterd import prepare, reload, restart_crashed_brick, stop_cleanly
 from .healing import REINDEX_DUE_FILE, reindex
 from .relay import relay
@@ -109,6 +111,8 @@ def main(*arguments: str) -> None:
                 mount_and_make_folder(unit, path, *map(int, owner))
             case ("has", path):
                 sys.exit(not has_folder(path))
+            case ("fence",):
+                fence_lost_locks()
             case ("status",):
                 print(json.dumps(read_status()))
             case _:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from . import durability, scrubbing
 from .facts import HELD_BACK_FILE, read_settings
+from .file_locks import read_lasting_locks
 from .healing import is_paused, pending_heals
 from .volume import has_brick, read_brick_reachability
 
@@ -30,6 +31,9 @@ def read_status() -> dict[str, object]:
         "waiting": heal_count,
         "paused": is_paused(),
     }
+    with suppress(OSError):
+        locks = [lock for lock in read_lasting_locks().values() if not lock.is_lost]
+        report |= {"locks": len(locks), "locks_at_risk": sum(lock.is_at_risk for lock in locks)}
     if has_brick():
         report |= {
             "file_system": durability.file_system_type(brick),

@@ -37,6 +37,8 @@ CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
 MOUNTPOINT_TIMEOUT_S = 10.0
 # How long to wait for all servers to finish adding a brick, and for one server to answer a query.
 SETTLE_TIMEOUT_S, INFO_TIMEOUT_S = 30.0, 5.0
+# How long a command that sets options is repeated.
+SET_TIMEOUT_S = 15.0
 
 
 def wait_for_peers(description: str, condition: Callable[[], bool]) -> None:
@@ -66,7 +68,15 @@ def set_options() -> None:
     if ACL_OPTION in dict(options) and is_started():
         set_while_stopped(options)
     elif options:
-        change_volume("set", *chain.from_iterable(options))
+        send_options(options)
+
+
+def send_options(options: list[tuple[str, str]]) -> None:
+    """Set options in one command, so that clients rebuild their translators only once. Raises HostError.
+
+    A busy server now and then rejects a valid command ("Staging failed"), so it is repeated.
+    """
+    retry_call(lambda: change_volume("set", *chain.from_iterable(options)), (HostError,), SET_TIMEOUT_S, POLL_S)
 
 
 def set_while_stopped(options: list[tuple[str, str]]) -> None:
@@ -82,7 +92,7 @@ def set_while_stopped(options: list[tuple[str, str]]) -> None:
     )
     change_volume("stop")
     try:
-        change_volume("set", *chain.from_iterable(options))
+        send_options(options)
     finally:
         # With `force`, a brick that cannot start does not hold up the others. Periodic maintenance starts it later.
         change_volume("start", "force")

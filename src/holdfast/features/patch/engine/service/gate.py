@@ -7,7 +7,7 @@ The functions do no I/O. Most return a list of objections, and an empty list mea
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from holdfast.common.progress import Progress
 from holdfast.common.stored_keys import stored_keys
@@ -48,6 +48,7 @@ class MemberHealth:
     suspect_versions: Sequence[str] = ()
     minor_units: Sequence[str] = ()
     progress: Progress | None = None
+    lock_waits_s: Mapping[str, float] = field(default_factory=dict)
 
     @property
     def name(self) -> str:
@@ -191,6 +192,16 @@ def objections_to_finish(health: ClusterHealth, turn: Turn) -> list[str]:
         *(member.problem for member in unhealthy_members),
         *missing_standbys(health, turn.standby_counts),
     ]
+
+
+def endangered_locks(health: ClusterHealth, earlier: Mapping[str, float]) -> dict[str, float]:
+    """Return the members with locks on shared files that this host's restart would end, each with the time to wait.
+
+    ``earlier`` is the last result. It still counts for a member that has not answered.
+    """
+    answered = {member.name: member.lock_waits_s for member in health.members if member.state != State.UNKNOWN}
+    unconfirmed = {name: limit_s for name, limit_s in earlier.items() if name not in answered}
+    return unconfirmed | {name: waits_s[health.host] for name, waits_s in answered.items() if health.host in waits_s}
 
 
 def missing_standbys(health: ClusterHealth, required_counts: Mapping[str, int]) -> list[str]:

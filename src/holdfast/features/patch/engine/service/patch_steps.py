@@ -250,6 +250,21 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
     )
 
 
+def _wait_for_file_locks(settings: PatcherSettings) -> None:
+    """Wait for the locks on shared files that a restart would end. One may be held for ever, so each has a limit."""
+    limits_s: dict[str, float] = {}
+    for waited_s in polls(FOREVER, HEALTH_POLL_INTERVAL_S):
+        earlier_limits_s, limits_s = limits_s, gate.endangered_locks(queries.query_health(settings), limits_s)
+        if not limits_s:
+            return
+        locks, limit_s = f"a lock on a shared file, held through {', '.join(limits_s)}", max(limits_s.values())
+        if waited_s >= limit_s:
+            log_progress(f"no longer waiting for {locks}: `lock_wait` ({limit_s:.0f} s) has passed")
+            return
+        if limits_s != earlier_limits_s:
+            log_progress(f"waiting for {locks}  {waited_s:.0f} s / {limit_s:.0f} s")
+
+
 def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
     """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request releases it."""
     for _ in polls(request.timeout_s, LOCK_POLL_INTERVAL_S):
@@ -264,6 +279,8 @@ def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: b
     ``is_drained`` means that an earlier call has drained the host, so there is no need to wait for traffic to end.
     Returns the notes of the drains.
     """
+    if not is_drained:
+        _wait_for_file_locks(settings)
     if not local_work.LEAVING_FILE.exists():
         # A scheduled turn gets here only if a power cut has interrupted it. It is too late to step back then.
         for name in local_work.become_idle(settings, MAINTENANCE_WINDOW_S if request.scheduled else None):

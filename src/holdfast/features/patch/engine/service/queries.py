@@ -188,6 +188,7 @@ def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
             application=member.application,
             minor_units=reading.minor_failed_units,
             progress=progress,
+            lock_waits_s=reading.lock_waits_s,
         )
         members.append(health)
     return with_suspects(members, last_turn())
