@@ -29,7 +29,7 @@ PACKAGES = (
 )
 # The engines to which applications connect, and Debian's clients for them.
 CLIENT_PACKAGES = (
-    *("ca-certificates", "exim4-daemon-light", "iproute2", "mariadb-server", "nodejs", "php-cli"),
+    *("ca-certificates", "exim4-daemon-light", "haproxy", "iproute2", "mariadb-server", "nodejs", "php-cli"),
     *("php-doctrine-dbal", "php-illuminate-database", "php-illuminate-redis", "php-mysql", "php-pgsql", "php-predis"),
     *("php-redis", "php-symfony-cache", "php-symfony-redis-messenger", "postgresql", "python3-mysqldb"),
     "valkey-server",

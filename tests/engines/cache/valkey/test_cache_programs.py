@@ -246,7 +246,7 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
     )
     tool.servers |= {
         "10.5.0.1": {"role": "master", "master_repl_offset": "100", "slave0": lines[0], "slave1": lines[1]},
-        "10.5.0.2": {"role": "slave", "slave_repl_offset": "95"},
+        "10.5.0.2": {"role": "slave", "slave_repl_offset": "100"},
         "10.5.0.3": {"role": "slave", "slave_repl_offset": "100"},
     }
 
@@ -255,9 +255,10 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
             return f"# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:{int(address == tilted)}"
         said.append(f"{address} {' '.join(words)}")
         if words[:2] == ("CLIENT", "PAUSE"):
-            threading.Timer(0.2, lambda: tool.servers["10.5.0.2"].update(slave_repl_offset="100")).start()
+            tool.servers["10.5.0.1"]["master_repl_offset"] = "110"
+            threading.Timer(0.2, lambda: tool.servers["10.5.0.2"].update(slave_repl_offset="110")).start()
         if words[:2] == ("SENTINEL", "FAILOVER"):
-            assert tool.servers["10.5.0.2"]["slave_repl_offset"] == "100", "it has everything that was accepted"
+            assert tool.servers["10.5.0.2"]["slave_repl_offset"] == "110", "it has everything that was accepted"
             tool.servers["10.5.0.2"]["role"] = "master"
         if words[0] == "REPLICAOF":
             tool.servers["10.5.0.1"] = {"role": "slave", "master_link_status": "up"}
@@ -274,7 +275,7 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
         "10.5.0.2 CONFIG SET replica-priority 1",
         "10.5.0.1 SET holdfast:leaving 1 PX 5000",
         "10.5.0.1 CLIENT LIST",
-        "10.5.0.1 CLIENT PAUSE 5000 WRITE",
+        "10.5.0.1 CLIENT PAUSE 60000 WRITE",
         f"{acting} SENTINEL FAILOVER cache",
         "10.5.0.1 REPLICAOF 10.5.0.2 6379",
         "10.5.0.1 CLIENT UNPAUSE",
@@ -283,7 +284,7 @@ def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_pri
     ]
 
 
-def test_a_switchover_that_cannot_begin_resumes_writes_and_says_what_to_do(
+def test_a_switchover_that_cannot_begin_pauses_nothing_and_says_what_to_do(
     tool: Tool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said: list[str] = []
@@ -293,13 +294,12 @@ def test_a_switchover_that_cannot_begin_resumes_writes_and_says_what_to_do(
         return "sentinel_tilt:0\nip\n10.5.0.2\nslave-priority\n1"
 
     monkeypatch.setattr(tool, "ask", ask)
-    monkeypatch.setattr(switchover.time, "sleep", lambda _seconds: None)
-    monkeypatch.setattr("holdfast.host.waiting.polls", lambda *_: [0.0])
+    monkeypatch.setattr("holdfast.host.waiting.polls", lambda *_: [0.0, 0.0])
     tool.servers["10.5.0.1"] = {"role": "master", "slave0": "ip=10.5.0.2,state=online,offset=90"}
-    with pytest.raises(HostError, match=r"all attempts .* primary's offset.* Run the same command again"):
+    with pytest.raises(HostError, match=r"primary's offset.* Run the same command again"):
         switchover.switch_over(tool)
-    assert said.count("CLIENT UNPAUSE") == 4
-    assert "SENTINEL FAILOVER cache" not in said
+    assert said.count("CONFIG SET replica-priority 1") == 2
+    assert not [each for each in said if " PAUSE " in each or "FAILOVER" in each]
 
 
 @pytest.mark.parametrize(("seconds", "words"), [("-1", "10.5.0.2 yet"), ("7", "10.5.0.2 for 7 s")])

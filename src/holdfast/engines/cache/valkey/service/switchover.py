@@ -8,30 +8,28 @@ from functools import partial
 from itertools import pairwise
 
 from holdfast.host.errors import HostError, TimedOutError
-from holdfast.host.waiting import holds_within, polls, wait_until
+from holdfast.host.waiting import holds_within, polls, retry_call, wait_until
 
-from .cache import TIMEOUT_S, Cache, query_all, read_cache
+from .cache import Cache, query_all, read_cache
 
 POLL_S = 0.05
 # The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
 ANSWER_TIMEOUT_S = 10.0
 # The sentinels promote the replica with the lowest priority number.
 PREFERRED_PRIORITY, DEFAULT_PRIORITY = "1", "100"
-MAX_PAUSE_MS = 5000
-# The limits are short, because writes wait meanwhile. Each further attempt multiplies them by its factor.
-TIMEOUT_FACTORS = (1, 2, 4, 8)
-# Between two attempts, the application catches up on its writes.
-RETRY_AFTER_S, RETRY_FOR_S = 3.0, 300.0
+MAX_LEAVING_MS = "5000"
+# The pause ends with the demotion, and must never end before it. If this program dies, the sentinels fail over.
+MAX_PAUSE_MS = "60000"
+# A pause also stalls the sentinels' connections, so after this time they may be failing over by themselves.
+UNNOTICED_PAUSE_S = 1.0
+# The preparation is repeated for this long, while the primary serves.
+PREPARE_FOR_S = 90.0
 # While this key exists, the routers' checks fail.
 LEAVING_KEY = "holdfast:leaving"
 # They notice it within the first time, and close their sessions within the second.
 NOTICE_S, CLOSE_S = 0.6, 1.0
 # A sentinel does not act for 30 s after its clock has jumped or its process has stalled (TILT mode).
 TILT_TIMEOUT_S = 35.0
-
-
-class NotReadyError(HostError):
-    """An attempt has timed out before any sentinel was told to fail over, so it is safe to repeat."""
 
 
 def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
@@ -68,20 +66,6 @@ def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
-    """Switch over, with longer timeouts after each attempt for which the servers were too slow. Raises HostError."""
-    for timeout_factor, _ in zip(TIMEOUT_FACTORS, polls(RETRY_FOR_S, RETRY_AFTER_S), strict=False):
-        try:
-            return attempt_switchover(cache, target, timeout_factor)
-        except NotReadyError as error:
-            reason = str(error)
-            print(f"the switchover was called off: {reason}", flush=True)
-    raise HostError(
-        f"all attempts were called off, the last one because it {reason}. Nothing was lost, and "
-        "the cache takes writes again. Run the same command again when the servers are less busy"
-    )
-
-
-def attempt_switchover(cache: Cache, target: str, timeout_factor: int) -> None:
     """Have the sentinels promote a replica, and make this host's server follow it. Raises HostError."""
     own_address, port = cache.settings.local_address, cache.settings.port
     own_info = partial(cache.info, own_address, ANSWER_TIMEOUT_S)
@@ -96,11 +80,12 @@ def attempt_switchover(cache: Cache, target: str, timeout_factor: int) -> None:
     target = target or max(offsets, key=lambda address: offsets[address])
     sentinels = wait_until("a sentinel that can act", partial(find_acting_sentinels, cache), TILT_TIMEOUT_S, 0.5)
     try:
-        prepare_promotion(cache, target, timeout_factor)
-        promote(cache, target, sentinels, timeout_factor)
+        prepare(cache, target)
+        send_clients_away(cache)
+        promote(cache, target, sentinels)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
-        readmit_clients(cache, target, timeout_factor)
+        readmit_clients(cache, target)
         reset_priority = ("CONFIG", "SET", "replica-priority", DEFAULT_PRIORITY)
         cache.ask(target, port, "operator", *reset_priority, timeout_s=ANSWER_TIMEOUT_S)
 
@@ -110,6 +95,35 @@ def attempt_switchover(cache: Cache, target: str, timeout_factor: int) -> None:
 
     wait_until("all sentinels to agree on the new primary", sentinels_agree, 20, POLL_S)
     wait_until("this host to be a replica", lambda: own_info().get("master_link_status") == "up", 20, POLL_S)
+
+
+def prepare(cache: Cache, target: str) -> None:
+    """Do all that needs no pause, and try again if the servers are too slow. Raises HostError."""
+
+    def attempt() -> None:
+        prefer_replica(cache, target)
+        wait_for_replica(cache, target)
+
+    try:
+        retry_call(attempt, (TimedOutError,), PREPARE_FOR_S, interval_s=1.0)
+    except TimedOutError as error:
+        advice = "The primary has kept serving. Run the same command again when the servers are less busy"
+        raise HostError(f"{error}. {advice}") from None
+
+
+def wait_for_replica(cache: Cache, target: str) -> None:
+    """Wait until ``target`` has all that the primary has accepted so far, or is promoted. Raises TimedOutError."""
+    own_info = partial(cache.info, cache.settings.local_address, ANSWER_TIMEOUT_S)
+    offset = wait_until(
+        "the primary's offset", lambda: own_info().get("master_repl_offset"), ANSWER_TIMEOUT_S, POLL_S
+    )
+
+    # Query the replica directly, because the primary learns its offset only once a second.
+    def has_caught_up() -> bool:
+        fields = cache.info(target, ANSWER_TIMEOUT_S)
+        return fields.get("role") == "master" or int(fields.get("slave_repl_offset", 0)) >= int(offset)
+
+    wait_until(f"{target} to catch up", has_caught_up, ANSWER_TIMEOUT_S, POLL_S)
 
 
 def find_acting_sentinels(cache: Cache) -> list[str]:
@@ -128,80 +142,68 @@ def find_acting_sentinels(cache: Cache) -> list[str]:
     return sorted(addresses, key=lambda address: address != cache.settings.local_address)
 
 
-def send_clients_away(cache: Cache, timeout_factor: int) -> None:
+def send_clients_away(cache: Cache) -> None:
     """Make the routers close their sessions and hold new ones, so that no write meets the pause and is then refused.
 
     The key expires, so the clients return even if this program is killed.
     """
-    ask = partial(
-        cache.ask, cache.settings.local_address, cache.settings.port, "operator", timeout_s=TIMEOUT_S * timeout_factor
-    )
+    own_address, port = cache.settings.local_address, cache.settings.port
+    ask = partial(cache.ask, own_address, port, "operator", timeout_s=ANSWER_TIMEOUT_S)
     # A primary that is full or busy is switched over all the same.
     with suppress(HostError):
-        ask("SET", LEAVING_KEY, "1", "PX", str(MAX_PAUSE_MS * timeout_factor))
+        ask("SET", LEAVING_KEY, "1", "PX", MAX_LEAVING_MS)
         time.sleep(NOTICE_S)
         holds_within(lambda: not re.search(r" user=(app|default) ", ask("CLIENT", "LIST")), CLOSE_S, POLL_S)
 
 
-def readmit_clients(cache: Cache, target: str, timeout_factor: int) -> None:
+def readmit_clients(cache: Cache, target: str) -> None:
     """Let the routers use the primary again: ``target`` as soon as a replica follows it, or else this server."""
-    for _ in polls(MAX_PAUSE_MS / 1000, POLL_S):
+    for _ in polls(int(MAX_LEAVING_MS) / 1000, POLL_S):
         for address in (target, cache.settings.local_address):
             with suppress(HostError):
-                cache.ask(
-                    address, cache.settings.port, "operator", "DEL", LEAVING_KEY, timeout_s=TIMEOUT_S * timeout_factor
-                )
+                cache.ask(address, cache.settings.port, "operator", "DEL", LEAVING_KEY)
                 return
 
 
-def prepare_promotion(cache: Cache, target: str, timeout_factor: int) -> None:
-    """Pause writes, and wait until ``target`` has all that were accepted. Raises NotReadyError, HostError."""
-    own_address, pause_ms = cache.settings.local_address, MAX_PAUSE_MS * timeout_factor
-    info = partial(cache.info, timeout_s=TIMEOUT_S * timeout_factor)
-    try:
-        prefer_replica(cache, target)
-        send_clients_away(cache, timeout_factor)
-        paused_at_s = time.monotonic()
-        pause = ("CLIENT", "PAUSE", str(pause_ms), "WRITE")
-        cache.ask(own_address, cache.settings.port, "operator", *pause, timeout_s=ANSWER_TIMEOUT_S)
-        offset = wait_until(
-            "the primary's offset", lambda: info(own_address).get("master_repl_offset"), timeout_factor, POLL_S
-        )
-
-        # Query the replica directly, because the primary learns its offset only once a second.
-        def has_caught_up() -> bool:
-            return int(info(target).get("slave_repl_offset", 0)) >= int(offset)
-
-        wait_until(f"{target} to catch up", has_caught_up, 2 * timeout_factor, POLL_S)
-    except TimedOutError as error:
-        raise NotReadyError(str(error)) from None
-    # Writes that the primary accepted after the end of the pause would be lost.
-    if time.monotonic() - paused_at_s > pause_ms / 2000:
-        raise NotReadyError("left too little of the pause for the promotion")
-
-
-def promote(cache: Cache, target: str, sentinels: list[str], timeout_factor: int) -> None:
-    """Promote a replica while writes are paused. Raises HostError.
+def promote(cache: Cache, target: str, sentinels: list[str]) -> None:
+    """Promote a replica while writes are paused, after it has received all writes accepted before the pause.
 
     The server's own FAILOVER command is not used, for two reasons. The primary learns the replicas' offsets only once
     a second, which stalled writes for 0.15 to 1.05 s in measurements. And the sentinels mistake the role change for a
     failure and promote again, which stalled writes for another 0.1 s.
+
+    A slow promotion is not called off. The sentinels would carry it out all the same, and the writes that this server
+    accepted meanwhile would be lost.
     """
     own_address, port = cache.settings.local_address, cache.settings.port
-    ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group, timeout_s=2 * timeout_factor)
-    target_info = partial(cache.info, target, TIMEOUT_S * timeout_factor)
-    wait_until(f"{target} to be promoted", lambda: target_info().get("role") == "master", 4 * timeout_factor, POLL_S)
+    cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", MAX_PAUSE_MS, "WRITE", timeout_s=ANSWER_TIMEOUT_S)
+    paused_at_s = time.monotonic()
+    wait_for_replica(cache, target)
+
+    def is_promoted() -> bool:
+        return cache.info(target, ANSWER_TIMEOUT_S).get("role") == "master"
+
+    # An order that arrived after the sentinels' own failover would replace the new primary.
+    is_noticed = time.monotonic() - paused_at_s > UNNOTICED_PAUSE_S
+    if not (is_noticed and holds_within(is_promoted, ANSWER_TIMEOUT_S, POLL_S)):
+        try:
+            ask_any_sentinel(cache, sentinels, "SENTINEL", "FAILOVER", cache.settings.group)
+        except HostError:
+            # They also refuse the order while a failover is under way.
+            if not holds_within(is_promoted, ANSWER_TIMEOUT_S, POLL_S):
+                raise
+    wait_until(f"{target} to be promoted", is_promoted, ANSWER_TIMEOUT_S, POLL_S)
     # Demote this server before the pause ends, so that it refuses the pending writes instead of losing them.
     cache.ask(own_address, port, "operator", "REPLICAOF", target, str(port), timeout_s=ANSWER_TIMEOUT_S)
     print(f"{target} is the primary of the cache now")
 
 
-def ask_any_sentinel(cache: Cache, sentinels: list[str], *command: str, timeout_s: float) -> str:
+def ask_any_sentinel(cache: Cache, sentinels: list[str], *command: str) -> str:
     """Send a command to each sentinel in turn until one accepts it. Raises the last HostError if none does."""
     last_error = HostError("there is no sentinel")
     for address in sentinels:
         try:
-            return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=timeout_s)
+            return cache.ask(address, cache.settings.sentinel_port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
         except HostError as error:
             last_error = error
     raise last_error
