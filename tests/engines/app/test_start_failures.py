@@ -73,6 +73,8 @@ def test_a_missing_variable_is_named(line: str) -> None:
         ("Error: P1001: Can't reach database server at `localhost:5432`", "@@DATABASE_URL@@"),
         ("dial tcp: lookup postgres on 10.0.2.3:53: no such host", "@@DATABASE_URL@@"),
         ('no pg_hba.conf entry for host "10.5.0.1", user "app", database "app", no encryption', "database_tls"),
+        ("TypeError: connect() got an unexpected keyword argument 'ssl-ca'", "database_tls: false"),
+        ("Error while switching to encrypted communication [rediss://127.0.0.1:5002]", "cache_tls: false"),
         ("Error: self-signed certificate in certificate chain", "NODE_EXTRA_CA_CERTS"),
         ("IndexEntry.body: (postgres.E005) 'django.contrib.postgres' must be in", "`database_scheme: postgres`"),
         ("NoSuchModuleError: Can't load plugin: sqlalchemy.dialects:postgres", "`database_scheme: postgresql`"),

@@ -143,7 +143,8 @@ def _common_variables(context: Context, *, is_web_server: bool = False) -> dict[
     layer = context.layer
     generated = {name: value_mark(generated_secret_name(layer, name)) for name in AppOptions.of(layer).secrets}
     database_variables = _database_variables(context, is_web_server=is_web_server)
-    return database_variables | _cache_variables(context) | generated | _operator_variables(context)
+    cache_variables = _cache_variables(context) | _trust_variables(context)
+    return database_variables | cache_variables | generated | _operator_variables(context)
 
 
 def _host_variables(context: Context) -> dict[str, str]:
@@ -210,8 +211,16 @@ def _cache_variables(context: Context) -> dict[str, str]:
             # Without TLS, the URL scheme loses its trailing "s".
             urls[name] = f"{terms.scheme.removesuffix('s')}://{location}"
         else:
-            urls[name] = f"{terms.scheme}://{terms.user}{location}?ssl_ca_certs={CA_FILE}"
+            # Celery refuses a URL without ssl_cert_reqs, and redis-py refuses any parameter that it does not know.
+            urls[name] = f"{terms.scheme}://{terms.user}{location}?ssl_ca_certs={CA_FILE}&ssl_cert_reqs=required"
     return urls
+
+
+def _trust_variables(context: Context) -> dict[str, str]:
+    """Return what Node's clients need besides a cache's URL, from which they take no CA."""
+    layers = cache_layers_by_variable(context.spec, context.layer).values()
+    has_tls = any(not cache_terms_and_port(context, layer)[0].has_plain_clients for layer in layers)
+    return {"NODE_EXTRA_CA_CERTS": CA_FILE} if has_tls else {}
 
 
 def _cache_url_fields(context: Context) -> dict[str, str]:

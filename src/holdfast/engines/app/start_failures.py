@@ -54,6 +54,12 @@ _CAUSES = (
         "it connects to the database without TLS",
         "database_tls: false",
     ),
+    (r"unexpected keyword argument 'ssl-ca'", "its driver takes no CA from the URL", "database_tls: false"),
+    (
+        r"switching to encrypted communication \[\w+://127\.0\.0\.1:|Invalid option\(s\) .ssl_ca_certs",
+        "its client for the cache takes no CA from the URL",
+        "cache_tls: false",
+    ),
     (r"postgres\.E005", "its settings expect a URL that begins with postgres://", "database_scheme: postgres"),
     (r"sqlalchemy\.dialects:postgres$", "SQLAlchemy does not know postgres://", "database_scheme: postgresql"),
     (

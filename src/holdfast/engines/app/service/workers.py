@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 from zlib import crc32
 
 from holdfast.engines.app.inspection import is_standing_still
@@ -185,7 +185,7 @@ def _ask_cache(url: str, *command: str) -> str:
         request += b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in encoded)
     connection = socket.create_connection((parts.hostname, parts.port), _CACHE_TIMEOUT_S)
     if parts.scheme == "rediss":
-        context = ssl.create_default_context(cafile=parts.query.removeprefix("ssl_ca_certs="))
+        context = ssl.create_default_context(cafile=dict(parse_qsl(parts.query)).get("ssl_ca_certs"))
         connection = context.wrap_socket(connection, server_hostname=parts.hostname)
     with connection, connection.makefile("rb") as replies:
         connection.sendall(request)
