@@ -51,7 +51,7 @@ def with_tills(document: Document, spec: Spec) -> Document:
             database=database,
             cache="none",
             files=["uploads"] if spec.of_kind("files") else [],
-            environment={"UPLOADS": f"/var/lib/app-{name}/uploads"},
+            environment={"UPLOADS": f"/var/lib/app-{name}/uploads" if spec.of_kind("files") else "unused"},
             **till_options(till_runtime(spec)),
         )
     return document

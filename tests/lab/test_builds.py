@@ -59,6 +59,8 @@ def deploy(roomy: LabCluster, example: str, folder: str) -> None:
     if example == "container":
         import_base(roomy, max(roomy.hosts), "python:3.13-slim")
         lend(roomy, max(roomy.hosts), "python:3.13-slim", example)
+    # An earlier test may have had another application under this domain.
+    roomy.accept_empty_start(example)
     roomy.holdfast("apply", "-y", timeout_s=600)
 
 
@@ -149,7 +151,7 @@ def test_an_image_comes_from_a_file(roomy: LabCluster) -> None:
 def add_pages(roomy: LabCluster, image: str) -> None:
     """Add an application to the cluster file whose image lists its own files."""
     roomy.edit("  app: {", "  app: {domains: [shop.example.org], ")
-    serve = "installed: true, port: 8090, health: /, command: python -m http.server 8090"
+    serve = "database: none, cache: none, installed: true, port: 8090, health: /, command: python -m http.server 8090"
     roomy.edit("  cache: {}", f"  cache: {{}}\n  pages: {{kind: app, domains: [{NAME}], {image}, {serve}}}")
 
 

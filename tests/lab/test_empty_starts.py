@@ -1,6 +1,5 @@
 """An edit that would leave data behind is refused, the way that it names works, and stray data is reported."""
 
-import re
 import subprocess
 import tarfile
 import time
@@ -79,15 +78,6 @@ def sql(cluster: LabCluster, layer: str, statement: str) -> str:
     return cluster.inside("a", *psql, "-c", f"SET ROLE app_{layer}", "-c", statement).strip()
 
 
-def apply_with_the_offered_line(cluster: LabCluster) -> None:
-    refusal = cluster.holdfast("apply", "-y", expect=1).stderr
-    print(refusal)
-    (line,) = re.findall(r"`(start_empty: .*?)`", " ".join(refusal.split()))
-    cluster.edit("source: notes,", f"source: notes, {line},")
-    cluster.holdfast("apply", "-y", timeout_s=600)
-    cluster.edit(f" {line},", "")
-
-
 def test_data_follows_a_new_name_host_and_folder(cluster: LabCluster, tmp_path: Path) -> None:
     fetch(cluster, "add/first")
     fetch(cluster, "put/uploads/photo.jpg")
@@ -95,7 +85,11 @@ def test_data_follows_a_new_name_host_and_folder(cluster: LabCluster, tmp_path: 
     cluster.holdfast("app", "export", str(tmp_path / "saved"), "--app", "notes")
     cluster.edit("notes: {kind: app, hosts: [a]", "memo: {kind: app, hosts: [b]")
     cluster.edit("files: [data, uploads], local: [data, uploads]", "files: [data, media], local: [data, media]")
-    apply_with_the_offered_line(cluster)
+    line = cluster.accept_empty_start("memo")
+    print(line)
+    assert line
+    cluster.holdfast("apply", "-y", timeout_s=600)
+    cluster.edit(f"{line}, ", "")
     assert fetch(cluster, "list") == ""
     dump, archive = tmp_path / "saved/database.sql.gz", tmp_path / "saved/files.tar.gz"
     with tarfile.open(archive) as files:

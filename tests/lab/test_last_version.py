@@ -37,7 +37,7 @@ layers:
     source: plain
     command: python3 web.py
     workers: {once: {command: sh work.sh once 3, single: true}, always: {command: sh work.sh always 3}}
-    schedule: {tick: {command: "sh -c 'date +%s >> /var/lib/app/ticks'", at: "*:*:0/10"}}
+    schedule: {tick: {command: "sh -c 'date +%s >> /var/lib/app/ticks.log'", at: "*:*:0/10"}}
 """
 
 
@@ -156,7 +156,7 @@ def test_workers_finish_and_jobs_go_on(tmp_path):
     with built_by(holdfast, folder, WORKING) as cluster:
 
         def ticks():
-            return cluster.inside("a", "sh", "-c", "cat /var/lib/app/ticks || true").split()
+            return cluster.inside("a", "sh", "-c", "cat /var/lib/app/ticks.log || true").split()
 
         assert holds_within(ticks, 60, 1)
         cluster.holdfast("apply", "-y", timeout_s=400)

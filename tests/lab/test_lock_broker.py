@@ -53,7 +53,7 @@ def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 
 def runs(cluster: LabCluster) -> list[tuple[float, float, str]]:
     """Return the first and last beat of each process of the worker, and its host. Fails if two ever overlapped."""
-    lines = {host: cluster.inside(host, "cat", "/var/lib/app/beats", check=False).splitlines() for host in HOSTS}
+    lines = {host: cluster.inside(host, "cat", "/var/lib/app/beats.log", check=False).splitlines() for host in HOSTS}
     beats = group_by_key(((host, pid), float(at)) for host in HOSTS for pid, at in map(str.split, lines[host]))
     found = sorted((own[0], own[-1], host) for (host, _), own in beats.items())
     assert all(one[1] < other[0] for one, other in pairwise(found)), found

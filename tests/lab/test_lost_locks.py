@@ -104,7 +104,9 @@ def test_the_leader_keeps_running_if_its_only_replica_dies_with_the_leader_of_et
 
 def last_beats(cluster: LabCluster) -> dict[str, float]:
     """Return when the worker last ran, for each host where it ever did."""
-    lines = {host: cluster.inside(host, "tail", "-n1", "/var/lib/app/beats", check=False) for host in cluster.hosts}
+    lines = {
+        host: cluster.inside(host, "tail", "-n1", "/var/lib/app/beats.log", check=False) for host in cluster.hosts
+    }
     return {host: float(line.split()[1]) for host, line in lines.items() if line}
 
 

@@ -44,6 +44,7 @@ layers:
     command: python3 web.py
     environment: {WAITS_FOR_STREAMS: 1}
     domains: [jobs.test]
+    scratch: [.]
     schedule:
       tasks: {command: sh background.sh tasks 25, at: "*:*:0/10", stop_within: 1s}
       slow: {command: sleep 25, at: "*:*:0/20", stop_within: 1s}
@@ -52,7 +53,7 @@ layers:
   solo: {kind: app, port: 8050, single: true, source: running/plain, command: python3 web.py, domains: [solo.test],
          workers: {mail: {command: sh work.sh mail 12}, stubborn: {command: sh work.sh never 999, stop_within: 2s}}}
   box: {kind: app, hosts: [a], source: running/box, image: Containerfile, domains: [box.test], health: /work.sh,
-        before_release: sh background.sh migration 2,
+        before_release: sh background.sh migration 2, scratch: [.],
         workers: {wrapped: {command: "sh -c 'sh work.sh wrapped 3; echo the shell stays'"}},
         schedule: {tasks: {command: sh background.sh tasks 25, at: "*:*:0/20", stop_within: 1s}}}
 """

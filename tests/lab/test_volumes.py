@@ -87,6 +87,7 @@ def test_a_local_volume_becomes_shared_only_with_its_files(cluster: LabCluster) 
     run_in(cluster, "a", "blog", f"echo first > {HTML}/post; touch {HTML}/cache/page", "33:33")
     cluster.edit("html: local", "html: shared")
     cluster.edit("  backup:", f"{FLOWS}  backup:")
+    assert cluster.accept_empty_start("blog")
     refusal = cluster.holdfast("apply", "-y", expect=1, timeout_s=600).stderr
     set_aside, reuse = printed_commands(refusal)[:2]
     assert run_in(cluster, "a", "blog", f"cat {HTML}/post") == "first"

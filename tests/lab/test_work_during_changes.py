@@ -28,6 +28,7 @@ layers:
     source: running/plain
     command: python3 web.py
     domains: [app.test]
+    scratch: [.]
     schedule:
       tick: {{command: "cd $STATE_DIRECTORY; echo began >> ticks; sleep 4; echo ended >> ticks", at: "*:*:0/5"}}
       invoices:

@@ -186,6 +186,14 @@ class LabCluster:
         assert text.count(before) == 1, f"{before!r} is {text.count(before)} times in\n{text}"
         self.file.write_text(text.replace(before, after))
 
+    def accept_empty_start(self, layer: str) -> str:
+        """If a plan refuses to start an application on empty data, add the line that it offers, and return that."""
+        said = " ".join(self.holdfast("plan", expect=None).stderr.split())
+        line = "".join(re.findall(r"`(start_empty: .*?)`", said))
+        if line:
+            self.edit(f"  {layer}: {{", f"  {layer}: {{{line}, ")
+        return line
+
     def power(self, switch: str, *hosts: str) -> None:
         """Switch machines ``off`` or ``on``."""
         for host in hosts:

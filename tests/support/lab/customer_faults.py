@@ -36,10 +36,12 @@ layers:
     workers: {{receipts: {{command: python3 -u shop.py work}}}}
     packages: [python3-psycopg, python3-redis]
     database: database
+    scratch: [sessions, settings.json]
     domains: [{SHOP}]
   album: {{kind: app, source: faulty/album, php: ., database: none, cache: none, domains: [{ALBUM}],
-    files: [uploads]}}
-  blog: {{kind: app, source: faulty/album, php: ., database: mariadb, cache: none, domains: [{BLOG}]}}
+    files: [uploads], scratch: [settings.json]}}
+  blog: {{kind: app, source: faulty/album, php: ., database: mariadb, cache: none, domains: [{BLOG}],
+    scratch: [settings.json]}}
   uploads: {{kind: files}}
   database: {{}}
   mariadb: {{kind: database, engine: galera}}
