@@ -48,6 +48,9 @@ def debian_root(package_names: tuple[str, ...] = PACKAGES) -> Path:
     """Return a folder with Debian and some packages, which is made once."""
     packages = ",".join(package_names)
     root, draft = CACHE / f"{STABLE.codename}-{sha256(packages.encode()).hexdigest()[:12]}", CACHE / "draft"
+    # The lock may be held for minutes, by the build of another folder.
+    if root.exists():
+        return root
     CACHE.mkdir(parents=True, exist_ok=True)
     with hold_lock(CACHE / "lock", BUILD_TIMEOUT_S):
         if not root.exists():
