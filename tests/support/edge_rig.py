@@ -48,6 +48,9 @@ app.get("/assets/:name", (request, response) => {
     response.set("Cache-Control", "public, max-age=" + (request.query.age || 1));
     response.type("js").send(status == 200 ? "script" : "for one visitor");
 });
+app.get("/etag", (request, response) => {
+    response.set("ETag", request.query.tag).type(request.query.type).end("text ".repeat(1000));
+});
 const router = (page, depth) => {
     const made = require("express").Router();
     for (const word of depth ? WORDS : []) made.use("/" + encodeURI(word), router(page + "/" + word, depth - 1));

@@ -340,3 +340,25 @@ def test_a_script_that_a_session_may_have_opened_is_not_shared(edge, cookie, is_
     assert edge.ask(url, SCRIPT | {"Cookie": cookie}).text == "script"
     edge.rig.write("/web/status", "403")
     assert (edge.ask(url, SCRIPT).text == "script") == is_shared
+
+
+@pytest.mark.parametrize("etag", ["v1", '"v1"', 'W/"v1"'])
+@pytest.mark.parametrize(("destination", "kind"), [("document", "html"), ("script", "js"), ("empty", "json")])
+def test_an_etag_survives_compression(edge, etag, destination, kind):
+    edge.use_rules("")
+    url = f"express.test/etag?type={kind}&tag={quote(etag)}"
+    headers = {"Sec-Fetch-Dest": destination, "Accept-Encoding": "gzip"}
+    answer = edge.ask(url, headers)
+    if destination == "empty":
+        assert (answer.headers["ETag"], bool(answer.headers["Content-Encoding"])) == (etag, etag.startswith("W/"))
+        return
+    assert (answer.headers["ETag"], answer.headers["Content-Encoding"]) == (f"W/{etag.removeprefix('W/')}", "gzip")
+    # This application never answers 304 by itself. It would know a weak ETag of its own.
+    if not etag.startswith("W/"):
+        assert edge.ask(url, headers | {"If-None-Match": f"W/{etag}"}).status == 304
+        assert edge.ask(url, headers | {"If-None-Match": "W/v0"}).status == 200
+
+
+def test_the_etag_of_a_picture_stays_as_it_is(edge):
+    edge.use_rules("")
+    assert edge.ask("express.test/etag?type=png&tag=v1", {"Sec-Fetch-Dest": "image"}).headers["ETag"] == "v1"
