@@ -188,25 +188,6 @@ def release(all_servers: list[Server], folder: Path) -> dict[str, object]:
     return {"before": before, **seen, "nowhere": sorted(nowhere), "after": after}
 
 
-def uploads() -> dict[str, int]:
-    """Begin many large uploads and end none; return what came back at once."""
-    lines, found = [], Counter[str]()
-    trust = ssl.create_default_context()
-    trust.check_hostname, trust.verify_mode = False, ssl.CERT_NONE
-    for _ in range(80):
-        lines.append(trust.wrap_socket(socket.create_connection(("127.0.0.1", DOOR), timeout=5)))
-        lines[-1].sendall(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 60000000\r\n\r\nx")
-    time.sleep(0.5)
-    for line in lines:
-        line.settimeout(0.01)
-        try:
-            found[line.recv(100).decode().split()[1]] += 1
-        except TimeoutError:
-            found["taken"] += 1
-        line.close()
-    return found
-
-
 def main() -> None:
     """Start all, try all, end all."""
     folder = Path(tempfile.mkdtemp())
@@ -219,7 +200,7 @@ def main() -> None:
             time.sleep(0.05)
             if not any(socket.socket().connect_ex(("127.0.0.1", port)) for port in (DOOR, BALANCER)):
                 break
-        found = {"poisoned": poisoned(), **release(all_servers, folder), "uploads": uploads()}
+        found = {"poisoned": poisoned(), **release(all_servers, folder)}
         get("/reset?token=secret")
         get("/reset/Mg/c8x1ab-5f3d9c0a1b2c3d4e5f60718293a4b5c6/")
         time.sleep(1.5)

@@ -88,7 +88,6 @@ def test_strangers_and_releases_spoil_no_page(cluster: LabCluster) -> None:
     assert found["nowhere"] == ["404"]
     # Tabs that are open keep their scripts; a picture may have been removed on purpose.
     assert found["after"] == ["200 old.css", "200 old.4f2a.js", "404 none"]
-    assert found["uploads"] == {"taken": 64, "429": 16}
     # Each worker of nginx writes its own buffer, in any order.
     assert sorted(found["logged"]) == ["/***", "/reset"]
 

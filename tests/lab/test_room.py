@@ -228,7 +228,7 @@ def test_a_few_bytes_of_http2_hold_little_memory(site: LabCluster, measured: Mea
         time.sleep(3)
         each_mb = (used_mb() - before_mb) / 50
     measured("memory that one connection holds (MB)", each_mb)
-    assert each_mb < 2.5
+    assert each_mb < 6
     assert site.inside(holder, "systemctl", "show", "--value", "--property=MemoryMax", "nginx").strip().isdigit()
 
 

@@ -82,6 +82,10 @@ def _balancer_of(nginx: Nginx) -> type[BaseHTTPRequestHandler]:
             self.end_headers()
             self.wfile.write(body)
 
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.do_GET()
+
         def log_message(self, *_: object) -> None:
             pass
 
@@ -104,6 +108,7 @@ def _local_balancer(nginx: Nginx) -> BaseServer:
     folder = os.open(path.parent, os.O_RDONLY)
     server = ThreadingUnixStreamServer(f"/proc/self/fd/{folder}/{path.name}", _balancer_of(nginx))
     os.close(folder)
+    server.socket.listen(1024)
     path.chmod(0o666)
     return server
 

@@ -10,8 +10,9 @@ from holdfast.core.contract.kinds import HttpTerms
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import File
 from holdfast.core.design.design import Design
-from holdfast.engines.edge.nginx.build import max_concurrent_uploads, routes
+from holdfast.engines.edge.nginx.build import routes
 from holdfast.engines.edge.nginx.spec import NginxOptions
+from holdfast.engines.edge.nginx.uploads import reserves
 from holdfast.engines.system.firewall.build import render_incoming_table
 from tests.support.cluster_files import build_design, cluster_file
 
@@ -66,10 +67,15 @@ def test_browsers_are_told_to_come_encrypted_where_they_know_the_certificate(
 
 
 @pytest.mark.parametrize(
-    ("size", "count"), [("64m", 64), ("1m", 2000), ("2g", 8), ("1g", 8), ("0", 8), ("512k", 2000), ("100m", 40)]
+    ("size", "most_gb"), [("1m", 0.12), ("64m", 2.1), ("128m", 3.2), ("256m", 6.9), ("1g", 11.2)]
 )
-def test_one_client_may_leave_four_gigabytes_here(size: str, count: int) -> None:
-    assert max_concurrent_uploads(NginxOptions(max_body_size=size)) == count
+def test_unfinished_uploads_take_a_limited_part_of_the_disk(size: str, most_gb: float) -> None:
+    classes = reserves(NginxOptions(max_body_size=size))
+    assert sum(each.places * each.place_bytes for each in classes) < most_gb * 10**9
+    largest_bytes = classes[0].place_bytes
+    for body_bytes in (10**digits - less for digits in range(5, 10) for less in (0, 1)):
+        place = next(each for each in classes if re.fullmatch(each.pattern, str(body_bytes)))
+        assert min(body_bytes, largest_bytes) <= place.place_bytes
 
 
 @pytest.mark.parametrize(
@@ -84,14 +90,6 @@ def test_a_body_counts_whatever_the_method(request_: str, size: str) -> None:
     rules = conf().partition(" $body_size {")[2].partition("}")[0]
     found = (word for pattern, word in re.findall(r'"~(.*)" (\w+);', rules) if re.search(pattern, request_))
     assert next(found, "$content_length") == size
-
-
-def test_all_clients_together_may_leave_four_gigabytes_on_the_disk() -> None:
-    assert "client_body_temp_path" not in conf()
-    made = design("max_body_size: 256m")
-    assert "TemporaryFileSystem=" in file(made, "/etc/systemd/system/nginx.service.d/holdfast.conf")
-    spooling = [each for each in file(made, "/etc/nginx/nginx.conf").split("location ") if "body_temp_path" in each]
-    assert {"limit_conn on_disk 16;" in each for each in spooling} == {True}
 
 
 def test_a_path_is_limited_with_all_below_it() -> None:

@@ -110,6 +110,7 @@ def local_settings(folder: Path, port: int, application_port: int) -> str:
         (r"worker_processes auto", "worker_processes 1"),
         (r"worker_connections \d+", "worker_connections 256"),
         (r"listen 80\b", f"listen 127.0.0.1:{port}"),
+        (r"listen 7911 ssl", f"listen 127.0.0.1:{free_port()}"),
         (r":7903\b", f":{free_port()}"),
         (r":7910\b", f":{free_port()}"),
         (r"server (unix:\S+|10\.[\d.:]+)(?=[ ;])", f"server 127.0.0.1:{application_port}"),

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import asdict, replace
 from functools import partial
+from http import HTTPStatus
 from itertools import chain
 
 from holdfast.common.domains import is_wildcard
@@ -43,7 +44,7 @@ from holdfast.core.contract.thresholds import (
     UPLOADS_REFUSED_PERCENT,
 )
 from holdfast.engines.edge.headers import PASS_COOKIE, REMOVED_HEADERS, RESERVED_HEADERS, STICKY_COOKIE, look_alikes
-from holdfast.engines.edge.nginx import access, listeners, rules
+from holdfast.engines.edge.nginx import access, listeners, rules, uploads
 from holdfast.engines.edge.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.engines.edge.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
@@ -66,6 +67,8 @@ RESTART_HOLD_S = 5
 CLOSING_FLAG = "/run/holdfast-edge/closing"
 # This file exists while the disk is too full for uploads.
 DISK_FULL_FLAG = "/run/holdfast-edge/no-room"
+# This file exists while the disk has no space to spare for unfinished uploads.
+DISK_TIGHT_FLAG = "/run/holdfast-edge/tight"
 # nginx appends a byte to this file for each upload. systemd watches the file, and then checks the free disk space.
 UPLOAD_TRIGGER = "/run/holdfast-uploaded"
 DISK_CHECK_PROGRAM, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
@@ -98,12 +101,8 @@ ASSET_KINDS = (("code", False), ("code", True), ("picture", False), ("unsaid", F
 ASSET_CACHE, PAGE_CACHE = "/var/cache/nginx", "/var/cache/nginx-pages"
 # How long the scripts and styles of an earlier release are kept for open tabs.
 KEPT_DAYS = 7
-# These two values limit the number of concurrent uploads; see `max_concurrent_uploads`.
-ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
-# nginx buffers request bodies in a tenth of the host's memory. A body of this size fits there on a host with
-# 2 GB. If the cluster file allows larger bodies, the largest ones are buffered on disk.
-MAX_IN_MEMORY_BODY_BYTES = 128 * 1024**2
-SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
+# The statuses with which nginx itself answers, other than 401, and a path that only nginx can request.
+OWN_STATUSES, OWN_ANSWER_PATH = (308, 400, 403, 404, 405, 413, 414, 421, 429, 507), "/.holdfast-own-answer"
 # After a reload, the old workers finish their requests. At most this many generations of old workers keep running.
 MAX_OLD_WORKER_SETS = 4
 
@@ -121,6 +120,7 @@ _render = partial(
     hold_rules=RESTART_HOLD_RULES,
     disk_check_program=DISK_CHECK_PROGRAM,
     disk_full_flag=DISK_FULL_FLAG,
+    disk_tight_flag=DISK_TIGHT_FLAG,
     upload_trigger=UPLOAD_TRIGGER,
     file_mb=LOG_FILE_MB,
 )
@@ -191,7 +191,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("nftables"),
         # The reload script uses ps to find old workers.
         Package("procps"),
-        *_build_upload_limit(),
+        *_build_upload_limit(options),
         *_build_log_rotation(),
         *_build_cache_upkeep(),
         *_build_certificate(context),
@@ -244,13 +244,16 @@ def _build_passwords(options: NginxOptions) -> Iterator[Part]:
         yield from (secret, File(path, value_mark(secret.name), group=USER, mode=0o640, sensitive=True))
 
 
-def _build_upload_limit() -> tuple[Part, ...]:
+def _build_upload_limit(options: NginxOptions) -> tuple[Part, ...]:
     """Return the parts that check the free disk space after each upload, and refuse uploads if too little is left.
 
     A timer alone would let gigabytes through between two checks.
     """
     script = _render(
-        "room.sh.j2", uploads_percent=UPLOADS_REFUSED_PERCENT, small_uploads_percent=DISK_NEARLY_FULL_PERCENT
+        "room.sh.j2",
+        uploads_percent=UPLOADS_REFUSED_PERCENT,
+        small_uploads_percent=DISK_NEARLY_FULL_PERCENT,
+        reserved_mb=uploads.optional_disk_mb(options),
     )
     return (
         File(DISK_CHECK_PROGRAM, script, mode=0o755),
@@ -325,8 +328,10 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "rejects_unknown_names": not default_app and not options.http_proxies,
         "site_listeners": listeners.site_listeners(options),
         "unknown_name_listeners": listeners.unknown_name_listeners(options),
-        "max_uploads": max_concurrent_uploads(options),
-        "buffers_on_disk": largest_body_bytes(options) > MAX_IN_MEMORY_BODY_BYTES,
+        "upload_reserves": uploads.reserves(options),
+        "buffers_on_disk": not all(reserve.fits_in_memory for reserve in uploads.reserves(options)),
+        "own_answers": _own_answers(options),
+        "own_answer_path": OWN_ANSWER_PATH,
         "path_prefix_pattern": path_prefix_pattern,
         "sensitive_path": SENSITIVE_PATH,
         "edges": [host.address for host in context.peers if host != context.host],
@@ -384,20 +389,14 @@ def path_prefix_pattern(path: str) -> str:
     return f"^{re.escape(path.rstrip('/'))}(/|$)"
 
 
-def max_concurrent_uploads(options: NginxOptions) -> int:
-    """Return how many large uploads one client may have in progress at once.
-
-    The limit is the number of maximum-size bodies that fit in 4 GB. It is capped at ``connections_per_client``, and
-    is never less than 8.
-    """
-    fitting_count = ALL_UPLOADS_BYTES // largest_body_bytes(options)
-    return max(CONCURRENT_UPLOADS_MIN, min(fitting_count, options.connections_per_client))
-
-
-def largest_body_bytes(options: NginxOptions) -> int:
-    """Return the maximum size of a request body; 4 GB if there is no limit."""
-    match = re.fullmatch(r"(\d+)([kmg])", options.max_body_size)
-    return int(match[1]) * SIZE_UNITS[match[2]] if match else ALL_UPLOADS_BYTES
+def _own_answers(options: NginxOptions) -> dict[int, str]:
+    """Return the text of each of nginx's own answers, by status."""
+    texts = {status: f"{status} {HTTPStatus(status).phrase}" for status in OWN_STATUSES}
+    # Python's phrases for these two differ between its versions.
+    return texts | {
+        413: f"This is larger than the {options.max_body_size} that this site accepts.",
+        414: "414 URI Too Long",
+    }
 
 
 def _file_with_reload(path: str, content: str, mode: int = 0o644) -> File:
