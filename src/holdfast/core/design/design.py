@@ -46,6 +46,7 @@ from holdfast.core.contract.parts import (
 )
 from holdfast.core.contract.probes import call_of
 from holdfast.core.design import bind
+from holdfast.core.design.cpu_weights import build_weights
 from holdfast.core.design.egress import egress_rules
 from holdfast.core.design.scopes import make_scope
 from holdfast.core.registry import registry
@@ -321,6 +322,7 @@ def _build_parts(
             parts[member] += monitor(
                 context, tuple(each for host in context.spec.hosts for each in neighbours[host.name])
             )
+        parts[member] += tuple(build_weights(instances[member.component].component, parts[member]))
     return parts
 
 
