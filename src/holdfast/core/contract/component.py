@@ -323,6 +323,8 @@ class Component:
       Stopping it leaves that work to another host. See `hooks/running_work.py`.
     - ``empty_cache``: the command that deletes a member's logins, jobs and cached data after a restore of their
       database; () for none. If the members are ``replicated``, it is run on one of them.
+    - ``keep_cache``: the program that saves and loads those contents; () for none. The caller appends a verb (has,
+      save, seal or load) and the name of a copy; see `features/restore/caches.py`.
     """
 
     name: str
@@ -344,6 +346,7 @@ class Component:
     drain_host: Callable[[Context], Drain | None] = lambda _context: None
     guard_unit: Callable[[Context], str] = lambda _context: ""
     empty_cache: Callable[[Context], tuple[str, ...]] = lambda _context: ()
+    keep_cache: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     rules: Rules = Rules()
     leading: Leading = Leading()
     membership: Membership = Membership()

@@ -1,7 +1,7 @@
 """Keep applications from mixing a restored database with what they remember of the former one.
 
-Logins and queued jobs refer to rows by their ids. After a restore those rows are gone, and new rows get the same ids:
-an old login would open another customer's account. So the applications are stopped before the database is, and start
+Logins and queued jobs refer to rows by their ids. After a restore those rows are gone, or in an earlier state:
+a queued job would fail, or charge a customer again. So the applications are stopped before the database is, and start
 again only when their caches are empty.
 """
 
@@ -28,13 +28,12 @@ from holdfast.core.contract.probes import Reading
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.contract.task import Task
 from holdfast.core.design.design import Design
-from holdfast.core.errors import GateError, RunError
+from holdfast.core.errors import GateError
 from holdfast.core.fleet import Fleet
 from holdfast.core.operation import Action, OperationStep
+from holdfast.features.restore.caches import empty_component, keep_cache, load_cache, name_copy
 from holdfast.features.restore.plan import find_recovery_targets
-from holdfast.features.restore.releases import RETRY_INTERVAL_S, TIMEOUT_S, MatchRelease
-
-EMPTY_TIMEOUT_S = 600.0
+from holdfast.features.restore.releases import TIMEOUT_S, MatchRelease
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +57,7 @@ class RestoredApplications:
         tasks: tuple[Task, ...],
         is_pending: bool,
     ) -> tuple[OperationStep, ...]:
-        """Return the ``tasks`` of a restore with the steps for the applications. Raises RunError.
+        """Return the ``tasks`` of a restore with the steps for the applications.
 
         Unless the restore ``is_pending``, the applications have used the restored data, so their caches are valid.
         """
@@ -69,32 +68,51 @@ class RestoredApplications:
             return (*tasks, self._start_step())
         preparation = tuple(takewhile(lambda task: task.only_prepares, tasks))
         replacement = tasks[len(preparation) :]
-        return (*preparation, self._stop_step(), *replacement, self._empty_step(), *release_steps, self._start_step())
+        # The restore of a single database has no id, and no undo.
+        copy_name = name_copy(self.database, target.restore_id or f"part-{time.time():.0f}")
+        before = (*preparation, self._stop_step(), *self._keep_steps(copy_name))
+        return (*before, *replacement, self._empty_step(copy_name, target), *release_steps, self._start_step())
 
     def _stop_step(self) -> Action:
         description = f"{self._list_layers(self.applications)}: web servers, workers and jobs stop"
         reason = "none may use the restored data with the logins and jobs of the former data"
         return Action(self._stop, description, reason, "these applications, until the restore has ended")
 
-    def _empty_step(self) -> Action:
-        """Return the step that empties the caches. Raises RunError if the cluster file must choose first."""
-        choices = {name: CacheOptions.of(self._layer(name)) for name in self.caches}
-        for name, options in choices.items():
-            if not options.on_restore and not options.is_disposable:
-                raise RunError(
-                    f"layers.{self._layer(name).name_in_file} evicts nothing, so it may hold data that exists "
-                    "nowhere else; nothing was changed. Add `on_restore: empty` to it if it holds jobs or logins, "
-                    "which would refer to rows that are gone. Otherwise add `on_restore: keep`. No apply is needed"
-                )
-        kept = tuple(name for name, options in choices.items() if options.on_restore == "keep")
-        emptied = tuple(name for name in self.caches if name not in kept)
+    def _keep_steps(self, copy_name: str) -> tuple[Action, ...]:
+        """Return the step that saves the caches, if any can be saved. If that fails, the database stays as it is."""
+        if not self._saved_caches:
+            return ()
+        description = f"the keys of {self._list_layers(self._saved_caches)} are saved on one of its hosts"
+        reason = "nothing is emptied without a copy, which only root can read"
+        return (Action(partial(self._keep, copy_name=copy_name), description, reason),)
+
+    def _empty_step(self, copy_name: str, target: RecoveryTarget) -> Action:
+        emptied, saved = self._emptied_caches, self._list_layers(self._saved_caches)
         description = f"caches are emptied: {self._list_layers(emptied)}" if emptied else "PHP's session files go"
-        reasons = ["all logins and queued jobs in them are lost, and --undo does not bring them back"]
+        reasons = ["logins and queued jobs may refer to rows that are gone"]
+        if saved and target.undone_id:
+            description += f"; {saved} gets back the keys from before the last restore"
+        if saved and target.restore_id:
+            reasons.append(f"--undo brings back those in {saved}")
         if others := _list_clients(self.design, emptied) - set(self.applications):
-            reasons.append(f"that includes the entries of {self._list_layers(tuple(sorted(others)))}")
-        if kept:
+            reasons.append(f"the entries of {self._list_layers(tuple(sorted(others)))} go too")
+        if kept := tuple(name for name in self.caches if name not in emptied):
             reasons.append(f"because of `on_restore: keep`, stale ones stay in {self._list_layers(kept)}")
-        return Action(partial(self._empty, caches=emptied), description, "; ".join(reasons))
+        run = partial(self._empty, copy_name=copy_name, undone_id=target.undone_id)
+        return Action(run, description, "; ".join(reasons))
+
+    @property
+    def _emptied_caches(self) -> tuple[str, ...]:
+        return tuple(name for name in self.caches if CacheOptions.of(self._layer(name)).on_restore != "keep")
+
+    @property
+    def _saved_caches(self) -> tuple[str, ...]:
+        design = self.design
+        return tuple(
+            name
+            for name in self._emptied_caches
+            if any(design.components[name].keep_cache(design.contexts[member]) for member in design.members_of(name))
+        )
 
     def _start_step(self) -> Action:
         description = f"{self._list_layers(self.applications)}: web servers, workers and jobs start"
@@ -124,11 +142,19 @@ class RestoredApplications:
         await asyncio.gather(*(ctx.fleet.run(host, mark, TIMEOUT_S) for host in self._hosts(ctx.fleet)))
         await stop_units(self.design, ctx.fleet, self.applications)
 
-    async def _empty(self, ctx: RunContext, caches: tuple[str, ...]) -> None:
+    async def _keep(self, ctx: RunContext, copy_name: str) -> None:
+        for name in self._saved_caches:
+            await keep_cache(ctx, name, copy_name)
+
+    async def _empty(self, ctx: RunContext, copy_name: str, undone_id: str) -> None:
         # A host that has rebooted meanwhile has started its applications again.
         await stop_units(self.design, ctx.fleet, self.applications)
-        for name in (*caches, *self.applications):
-            await _empty_component(ctx, name)
+        for name in (*self._emptied_caches, *self.applications):
+            # Other applications may have written to the cache since it was first saved.
+            await keep_cache(ctx, name, copy_name, is_final=True)
+            await empty_component(ctx, name)
+            if undone_id:
+                await load_cache(ctx, name, name_copy(self.database, undone_id))
 
     def _hosts(self, fleet: Fleet) -> set[str]:
         members = (member for name in self.applications for member in self.design.members_of(name))
@@ -162,27 +188,6 @@ def _list_clients(design: Design, caches: tuple[str, ...]) -> set[str]:
         if binding.server.component in caches and isinstance(binding.offer.terms, CacheTerms | CacheShardTerms)
         if design.components[binding.client.component].kind == "app"
     }
-
-
-async def _empty_component(ctx: RunContext, name: str) -> None:
-    """Empty a cache on all its members, or on any one if they replicate. Raises RunError."""
-    component = ctx.design.components[name]
-    commands = {member: component.empty_cache(ctx.design.contexts[member]) for member in ctx.reachable_members(name)}
-    pending: dict[Member, tuple[str, ...]] = {member: argv for member, argv in commands.items() if argv}
-    # The commands are retried, because a cache may be in the middle of a failover.
-    deadline_s = time.monotonic() + TIMEOUT_S
-    while pending:
-        for member, argv in tuple(pending.items()):
-            try:
-                await ctx.fleet.run(member.host, argv, EMPTY_TIMEOUT_S)
-            except RunError as error:
-                if time.monotonic() > deadline_s:
-                    raise RunError(f"{error}\nrepair {name}, or give that cache `on_restore: keep`") from error
-                await asyncio.sleep(RETRY_INTERVAL_S)
-                continue
-            if component.membership.replicated:
-                return
-            del pending[member]
 
 
 async def start_units(design: Design, fleet: Fleet, components: tuple[str, ...]) -> None:

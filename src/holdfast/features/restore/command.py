@@ -71,8 +71,8 @@ def restore(
     """Restore a database to an earlier time (point-in-time recovery). Run it again if it was interrupted.
 
     It first shows what is lost: all writes after the recovery target. The backups keep those writes, and --undo
-    restores them. The database's applications stop meanwhile, and their caches are emptied, with all logins and
-    queued jobs. With --table or --database, only that table or database is restored, and nothing else changes.
+    restores them. No id is given twice. The database's applications stop meanwhile, and their caches are saved for
+    --undo and emptied. With --table or --database, only that table or database is restored.
     """
     if survivor:
         if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):

@@ -10,8 +10,10 @@ from functools import partial
 from holdfast.cli.terminal import say, show
 from holdfast.common.errors import UsageError
 from holdfast.config.spec import ApplicationOptions
+from holdfast.core.apply.acting import install_program
 from holdfast.core.apply.steps import confirm_changes, perform, show_and_perform
 from holdfast.core.cluster import Cluster
+from holdfast.core.context import RunContext
 from holdfast.core.contract.hooks.backups import BackupListing
 from holdfast.core.contract.hooks.guarantees import Feature
 from holdfast.core.contract.hooks.restore import BEFORE_DROP, LATEST, UNDO, RecoveryTarget
@@ -21,7 +23,7 @@ from holdfast.core.contract.task import Task
 from holdfast.core.design.design import Design
 from holdfast.core.errors import RunError
 from holdfast.core.opening import address_of, find_leader_hosts, refuse_during_live_import
-from holdfast.core.operation import NO_BACKUPS, Operation
+from holdfast.core.operation import NO_BACKUPS, Action, Operation
 from holdfast.core.plan.output import step_lines
 from holdfast.features.app_import.folders import find_upload_folders
 from holdfast.features.restore.applications import (
@@ -40,7 +42,13 @@ from holdfast.features.restore.plan import (
 )
 from holdfast.features.restore.releases import KEEP_RELEASE_FLAG, release_steps
 from holdfast.features.restore.stopping import STOP_NOTICE, application_stopped, has_sqlite
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.ssh.client import format_ssh_command
+
+IDS_NOTICE = (
+    "no id is given twice: each counter continues after its highest value. "
+    f"Where that is not certain, as always with MariaDB, it also skips {MARGIN_TEXT}"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +150,9 @@ def _restore_database_layer(cluster: Cluster, options: RestoreOptions, yes: bool
         for limitation in engine_guarantees.describe_missing(Feature.EXACT_RESTORE):
             say(limitation)
     say(describe_consequence(target, layer))
+    if target.arguments:
+        say(IDS_NOTICE)
+    operation = with_current_program(operation)
     show(step_lines(*operation.steps))
     confirm_changes(cluster, yes)
     if not target.restore_started_at:
@@ -225,17 +236,30 @@ def _restore_part(
     part = (options.database, options.table) if options.table else (options.database,)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"recovery target: {describe_recovery_target(target)}")
+    say(f"no id is given twice: the counters of what is restored skip {MARGIN_TEXT}")
     if options.table:
         # The application keeps its release and its cache, because the rest of its data stays.
-        show_and_perform(cluster, Operation(options.command, (task,)), yes)
+        show_and_perform(cluster, with_current_program(Operation(options.command, (task,))), yes)
         return
     applications = find_replaced_applications(cluster, engine, options.database, readings)
     release_match_steps = release_steps(cluster, engine, None, options.keep_release)
-    operation = Operation(options.command, applications.surround(release_match_steps, target, (task,), True))
+    # --undo does not apply to a part, so this is not the restore that ``target`` identifies.
+    steps = applications.surround(release_match_steps, replace(target, restore_id="", undone_id=""), (task,), True)
+    operation = with_current_program(Operation(options.command, steps))
     show(step_lines(*operation.steps))
     confirm_changes(cluster, yes)
     with released_on_failure(cluster, applications):
         perform(cluster, operation, yes=True)
+
+
+def with_current_program(operation: Operation) -> Operation:
+    """Begin an operation by installing this version's program, because no apply may have run since an update."""
+
+    async def install(ctx: RunContext) -> None:
+        await install_program(ctx, ctx.fleet.wires)
+
+    step = Action(install, "Holdfast's program on the servers is checked", "an earlier version would give ids twice")
+    return replace(operation, steps=(step, *operation.steps))
 
 
 def refuse_unfinished_restore(target: RecoveryTarget) -> None:

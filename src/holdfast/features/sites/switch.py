@@ -18,6 +18,7 @@ from holdfast.core.errors import RunError
 from holdfast.core.fleet import Connect, Fleet, connect_fleet, observe, run_on_hosts
 from holdfast.core.operation import Operation
 from holdfast.core.status.status import newest_term
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.ssh.connection import Wire
 
 Readings = Mapping[Member, Reading]
@@ -89,6 +90,7 @@ def plan_site_switch(
 
     if is_other_lost:
         reason = _describe_data_loss(new_site_readings, old_site_readings, target_site, other_site)
+        reason += f". So that no id is given twice, each counter of a database skips {MARGIN_TEXT}"
     else:
         reason = f"{other_site} stops writing, {target_site} catches up, then takes writes"
     promote_task = Task(

@@ -15,13 +15,8 @@ class CacheOptions(Options):
     on_restore: Literal["empty", "keep"] | None = Field(
         default=None,
         description="Whether a restore of the whole database empties this cache, whose logins and jobs may refer to "
-        "rows that are gone. By default it does. For a cache that evicts nothing, the restore asks you to choose.",
+        "rows that are gone. By default it does; Valkey's keys are saved first, and `restore --undo` loads them.",
     )
-
-    @property
-    def is_disposable(self) -> bool:
-        """Whether the cache may lose entries at any time, so that it cannot be the only store of any data."""
-        return True
 
 
 def restore_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:

@@ -28,6 +28,8 @@ class RecoveryTarget:
     - ``arguments``: the arguments that select the target in the engine's backup program. They are empty if the
       operator is cancelling an unfinished restore.
     - ``without_undo``: whether the restore proceeds even if the current data cannot be kept for an undo.
+    - ``restore_id``: identifies the restore to this target, also when it is resumed.
+    - ``undone_id``: for `UNDO`, the ``restore_id`` of the restore that is undone.
     """
 
     at: datetime | None
@@ -36,6 +38,8 @@ class RecoveryTarget:
     engine_data: str
     arguments: tuple[str, ...] = ()
     without_undo: bool = False
+    restore_id: str = ""
+    undone_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,15 @@
 """The cache: one primary, its replicas, and sentinels that elect the primary."""
 
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Rules
-from holdfast.engines.cache.valkey.build import build, data_folders, declare, empty_cache, place, switchover
+from holdfast.engines.cache.valkey.build import (
+    build,
+    data_folders,
+    declare,
+    empty_cache,
+    keep_cache,
+    place,
+    switchover,
+)
 from holdfast.engines.cache.valkey.faults import MILESTONES, faults
 from holdfast.engines.cache.valkey.probes import inspections, irreplaceable_reason, probes, watches
 from holdfast.engines.cache.valkey.readings import violations
@@ -23,6 +31,7 @@ component = Component(
     build=build,
     probes=probes,
     empty_cache=empty_cache,
+    keep_cache=keep_cache,
     membership=Membership(data_folders=data_folders, replicated=True),
     rules=Rules(check=check, weaknesses=weaknesses, new_defaults=new_defaults, outage=outage),
     leading=Leading(

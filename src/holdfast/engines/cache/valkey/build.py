@@ -10,7 +10,7 @@ from holdfast.core.contract.kinds import CacheTerms, ClientProgram
 from holdfast.core.contract.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
 from holdfast.core.contract.programs import launcher_file
 from holdfast.core.contract.task import Task, until_role_left
-from holdfast.core.contract.templates import render
+from holdfast.core.contract.templates import MANAGED_HEADER, render
 from holdfast.core.contract.tls_files import tls_files
 from holdfast.engines.cache.valkey.names import TOOL, CacheNames, names_of
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
@@ -18,6 +18,7 @@ from holdfast.engines.damaged_data import PROGRAM
 from holdfast.engines.memory_claims import memory_claims
 
 USER = "valkey"
+KEPT_DAYS = 14
 CHECK_KEY = "holdfast:check"
 # `service/switchover.py` sets this key, to keep the routers away.
 LEAVING_KEY = "holdfast:leaving"
@@ -98,6 +99,11 @@ def empty_cache(context: Context) -> tuple[str, ...]:
     return names_of(context.layer).program("flush") if context.host.name in context.layer.hosts else ()
 
 
+def keep_cache(context: Context) -> tuple[str, ...]:
+    """Return the program that saves and loads the keys that a restore removes; () on a host with only a sentinel."""
+    return names_of(context.layer).program("kept") if context.host.name in context.layer.hosts else ()
+
+
 def switchover(context: Context, to_host: str) -> Task:
     """Return the task that promotes the replica on ``to_host``, or any replica, without losing a write."""
     target = (context.spec.host(to_host).address,) if to_host else ()
@@ -152,6 +158,11 @@ def _server_parts(context: Context) -> tuple[Part, ...]:
         _config_file(context, f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART),
         File(f"/etc/systemd/system/{names.first_copy}", render(__package__, "first-copy.service.j2", names=names)),
         File(f"/etc/systemd/system/{names.sizing}", render(__package__, "sizing.service.j2", names=names)),
+        # The copies of `service/kept.py` hold logins, so they expire.
+        File(
+            f"/etc/tmpfiles.d/kept-{names.group}.conf",
+            f"{MANAGED_HEADER}e {names.state}.kept - - - mM:{KEPT_DAYS}d\n",
+        ),
         systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
         Unit(unit, loads_data=True),
     )

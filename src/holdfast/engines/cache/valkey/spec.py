@@ -60,11 +60,6 @@ class ValkeyOptions(CacheOptions):
     )
 
     @property
-    def is_disposable(self) -> bool:
-        """Whether a full cache evicts entries."""
-        return self.eviction != "noeviction"
-
-    @property
     def backlog_mb(self) -> int:
         """The size of the replication backlog, which Valkey counts against its memory limit."""
         share_mb = _parse_bytes(self.maxmemory) // 2**20 // BACKLOG_DIVISOR

@@ -50,7 +50,8 @@ def _to_recovery_target(job: dict[str, Any]) -> RecoveryTarget:
     started_at = datetime.fromtimestamp(float(job.get("until", job["since"])), UTC) if job["phase"] else None
     target_time = datetime.fromtimestamp(job["at"], UTC) if job["at"] else None
     target_arguments = () if job.get("given_up") else (json.dumps(job["goal"]),)
-    return RecoveryTarget(target_time, job["what"], started_at, json.dumps(job), target_arguments)
+    ids = {"restore_id": job["since"], "undone_id": job.get("undone_restore", "")}
+    return RecoveryTarget(target_time, job["what"], started_at, json.dumps(job), target_arguments, **ids)
 
 
 def restore(

@@ -106,7 +106,8 @@ def _parse_recovery_target(record: dict[str, Any]) -> RecoveryTarget:
     started_at = datetime.fromisoformat(record.get("until", record["since"])) if "host" in record else None
     timeline = ("--timeline", str(record["timeline"])) if record["timeline"] else ()
     target_args = () if record.get("given_up") else (*record["to"], *timeline)
-    return RecoveryTarget(target_time, record["what"], started_at, json.dumps(record), target_args)
+    ids = {"restore_id": record["since"], "undone_id": record.get("undone_restore", "")}
+    return RecoveryTarget(target_time, record["what"], started_at, json.dumps(record), target_args, **ids)
 
 
 def restore(

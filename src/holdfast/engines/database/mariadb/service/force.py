@@ -9,6 +9,7 @@ import time
 from datetime import UTC, datetime
 
 from holdfast.host import records
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.host.waiting import holds_within
 
 from .decision import READY, RUNS, ignore_obsolete_data
@@ -38,6 +39,7 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     others_have_data = not all(state.is_empty for state in current_states.values())
     for name in silent_hosts:
         print(describe_loss(name, last_seen, others_have_data=others_have_data))
+    print(f"So that no id is given twice, each counter skips {MARGIN_TEXT}")
     if sorted(lost_hosts) != sorted(silent_hosts):
         sys.exit(f"nothing was done. To accept the loss, append these names to the command: {' '.join(silent_hosts)}")
     if local_state.phase != READY:

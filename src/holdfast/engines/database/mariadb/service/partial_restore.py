@@ -10,11 +10,13 @@ from pathlib import Path
 
 from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
 from holdfast.host import commands, records
+from holdfast.host.counters import merge_marks
 from holdfast.host.errors import HostError
 
 from .archive_progress import update_progress
 from .binlog_files import LOADING_TABLE
 from .convert import build_conversion_clauses, confined_user
+from .counters import ServerCounters, advance, read_counters
 from .facts import LARGE_PACKETS, SMALL_TRANSACTIONS, SOCKET, GaleraFacts, read_facts_as_root
 from .restored_copy import build_dump_command, run_sql, temporary_copy
 from .session import Session, identifier, quoted
@@ -43,8 +45,26 @@ def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, t
             raise HostError(f"{table or database} was not found in the data as of the recovery target")
         if len(matches) > 1:
             raise HostError(f"{table or database} was found in {', '.join(matches)}: choose one with --database")
+        advance_counters(copy_socket, matches[0], table)
         print(restore_table(copy_socket, matches[0], table) if table else restore_database(copy_socket, matches[0]))
     update_progress(partial_restore_at=time.time())
+
+
+def advance_counters(copy_socket: Path, database: str, table: str) -> None:
+    """Advance the counters that are about to be restored, so that no id is given twice. Raises HostError.
+
+    A live ``table`` that is behind its copy was truncated. Its counter is advanced too, because its new rows would
+    get the ids of the restored ones, which the operator is about to copy back.
+    """
+    with closing(Session(str(copy_socket))) as copy_session, closing(Session()) as live_session:
+        restored = read_counters(copy_session, database, table)
+        marks = merge_marks({}, restored)
+        live_tables = read_counters(live_session, database, table, is_live=True).tables if table else ()
+        behind = (
+            counter for counter in live_tables if counter.name in marks and marks[counter.name].used > counter.used
+        )
+        advance(live_session, ServerCounters(tuple(behind)), marks)
+        advance(copy_session, restored, {})
 
 
 def restore_database(copy_socket: Path, database: str) -> str:

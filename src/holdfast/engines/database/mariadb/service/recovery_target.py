@@ -80,6 +80,7 @@ def plan_restore(
     if request == "undo":
         if not last_restore.finished_at or last_restore.request == SEED:
             raise HostError("nothing was restored here yet, so there is nothing to undo")
+        restore = replace(restore, undone_restore=last_restore.planned_at)
         return replace(
             restore, target_time=float(last_restore.finished_at), target=RecoveryTarget(last_restore.old_history)
         )

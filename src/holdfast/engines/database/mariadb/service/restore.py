@@ -15,14 +15,17 @@ A *history* is the life of a cluster from one restore to the next. Galera identi
 import sys
 import time
 from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import replace
 
 from holdfast.host import commands, files, records
+from holdfast.host.counters import Counter, Mark, Marks, merge_marks
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within
 
 from .archive import archive_binlogs, upload_backup
 from .catalog import CatalogEntry, choose_base_backup
+from .counters import advance_all, read_counters
 from .decision import RESTORING, RUNS
 from .facts import COPIES, DATA, LAST_VIEW, NAMES, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
@@ -30,12 +33,14 @@ from .restore_journal import (
     ARCHIVED_BINLOG_FILE,
     ENDED_HISTORIES_FILE,
     JOURNAL_FILE,
+    MARKS_FILE,
     NO_UNDO_BACKUP_FILE,
     read_ended_histories,
     read_last_restore,
     write_ended_histories,
 )
-from .restored_copy import recover, restored_copy_at, stop
+from .restored_copy import recover, restored_copy_at, start, stop
+from .session import Session
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_without_none
 from .store import read_catalog, run_as_server_user
 
@@ -127,14 +132,57 @@ def recover_beside_database(
         number = recover(facts, RESTORED_DATA, target, catalog)
         if check_sites:
             run_as_server_user(*NAMES.tool_argv("site_restore", str(RESTORED_DATA / "socket")))
-        stop(RESTORED_DATA)
-    run_as_server_user("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(RESTORED_DATA))
+        stop_restored_copy()
     return number
+
+
+def stop_restored_copy() -> None:
+    """Stop the server of the restored data, and remove its own files. Raises HostError."""
+    stop(RESTORED_DATA)
+    run_as_server_user("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(RESTORED_DATA))
+
+
+def read_marks() -> Marks:
+    """Return how far the id counters are known to have come."""
+    return {name: Mark(used) for name, used in records.read_or(dict[str, int], MARKS_FILE, {}).items()}
+
+
+def save_marks(counters: Iterable[Counter]) -> None:
+    """Record durably that ids were given out up to these counters. Raises OSError."""
+    marks = merge_marks(read_marks(), counters)
+    records.write(MARKS_FILE, {name: mark.used for name, mark in marks.items()}, 0o600)
+
+
+def save_live_marks() -> None:
+    """Record the counters of the running database, if they can be read. Its applications have stopped."""
+    try:
+        with closing(Session()) as session:
+            # This member must have applied all commits before its counters are read.
+            session.query("SET wsrep_sync_wait = 1")
+            save_marks(read_counters(session))
+    except HostError as error:
+        print(f"the id counters cannot be read here, so they skip only the margin: {error}")
+
+
+def advance_restored_counters(facts: GaleraFacts) -> None:
+    """Advance the counters of the restored data, unless it is being put in place already. Raises HostError."""
+    if not RESTORED_DATA.exists():
+        return
+    # An interrupted attempt may have left the server running.
+    stop(RESTORED_DATA)
+    start(facts, RESTORED_DATA)
+    try:
+        with closing(Session(str(RESTORED_DATA / "socket"))) as session:
+            counters = advance_all(session, read_marks())
+    finally:
+        stop_restored_copy()
+    save_marks(counters)
 
 
 def put_in_place(facts: GaleraFacts, job: Restore) -> None:
     """Stop this member, and replace its data with the restored data. Raises HostError."""
     stop_server()
+    advance_restored_counters(facts)
     run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
     # The restored data belongs to the target's history, and `run.py` gives it a new UUID only if that history is
     # recorded as ended. If the data comes from another site's backups, no earlier restore has recorded that.
@@ -147,6 +195,7 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
     The member that stops last also archives its binlog.
     """
     if job.host == facts.host:
+        save_live_marks()
         record_phase(job, RESTORING)
     stop_server()
     # Delete the record of the last primary component: the restoring member will bootstrap the cluster regardless.

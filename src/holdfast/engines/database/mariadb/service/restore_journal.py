@@ -20,6 +20,8 @@ NO_UNDO_BACKUP_FILE = Path(NAMES.archive_state, "unsaved.json")
 # The histories that were ended by a restore on this host. A history is a cluster's life from one restore to the next,
 # and is identified by the cluster's UUID.
 ENDED_HISTORIES_FILE = Path(NAMES.archive_state, "ended.json")
+# How far each id counter is known to have come (`host/counters.py`), according to the restores on this host.
+MARKS_FILE = Path(NAMES.archive_state, "marks.json")
 
 
 def read_last_restore() -> Restore:

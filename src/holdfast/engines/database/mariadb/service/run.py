@@ -12,6 +12,7 @@ import re
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
@@ -21,6 +22,7 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
+from .counters import advance_all
 from .datadir import CLEARED_MARKER, check_space, clear, has_databases, list_contents
 from .decision import BUSY, READY, RESTORING, RUNS, Decision, decide, ended_histories
 from .facts import (
@@ -50,6 +52,7 @@ from .facts import (
 from .peers import fetch_states
 from .restore_journal import read_ended_histories, read_last_restore, write_ended_histories
 from .roles import REPLICA
+from .session import DisconnectedError, Session
 from .sizing import measure_variables, server_options
 from .state import DONE, NO_CLUSTER, RESTORED, SEED, MemberState, Restore, SeedingProgress, dump_without_none
 from .unreadable import has_two_sound_members, quarantine_unreadable_data
@@ -72,13 +75,15 @@ INSTALL = (
 )
 INSTALL_TIMEOUT_S = 3600.0
 RECOVER = ("--wsrep-recover", "--disable-log-error")
-# These options start a server that nobody can reach and that changes nothing. `SHUTDOWN_FILE` stops it again.
-SHUTDOWN_FILE = RUNTIME / "shutdown.sql"
+# These options start a server that no client can reach and that changes nothing by itself.
+ALONE_SOCKET = RUNTIME / "alone.sock"
 START_ALONE = (
     *("--wsrep-on=OFF", "--wsrep-provider=none", "--skip-networking", "--skip-log-bin", "--skip-slave-start"),
-    *("--event-scheduler=OFF", "--default-time-zone=SYSTEM", f"--init-file={SHUTDOWN_FILE}"),
-    *(f"--socket={RUNTIME / 'alone.sock'}", f"--pid-file={RUNTIME / 'alone.pid'}"),
+    *("--event-scheduler=OFF", "--default-time-zone=SYSTEM"),
+    *(f"--socket={ALONE_SOCKET}", f"--pid-file={RUNTIME / 'alone.pid'}"),
 )
+# As its init file, this one stops such a server at once.
+SHUTDOWN_FILE = RUNTIME / "shutdown.sql"
 POLL_S, RETRY_S = 0.5, 10.0
 # A server that exits within `EARLY_EXIT_S` of its start has not joined the cluster. After `MAX_FAILED_STARTS` such
 # exits in a row, `holdfast status` reports them.
@@ -253,7 +258,7 @@ def recover_or_rebuild(facts: GaleraFacts, options: Sequence[str], failed_starts
         if not recovery.ok or not tries_to_start:
             return recovery
         files.replace(SHUTDOWN_FILE, "SHUTDOWN;\n")
-        start = commands.run((*argv, *START_ALONE), DATA_STALL)
+        start = commands.run((*argv, *START_ALONE, f"--init-file={SHUTDOWN_FILE}"), DATA_STALL)
         return recovery if start.ok else start
 
     def install(data_dir: Path) -> None:
@@ -320,8 +325,33 @@ def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
     is_forced = any(answer.lost_members for answer in answers.values()) or (
         ABANDONED_HISTORY_FILE.exists() and ABANDONED_HISTORY_FILE.read_text() == own_state.cluster
     )
+    if is_forced:
+        publish_state(
+            facts, MemberState(BUSY, reason="starts, and skips the ids that lost members may have given out")
+        )
+        skip_lost_ids(facts)
     allow_bootstrap(new_uuid=is_forced)
     return [BOOTSTRAP, f"--wsrep-start-position={NO_CLUSTER}:-1"] if is_forced else [BOOTSTRAP]
+
+
+def skip_lost_ids(facts: GaleraFacts) -> None:
+    """Advance the id counters before a bootstrap without members that may have had later commits.
+
+    The binlog does not show this change. That is safe because a new history begins, of which all other members and
+    the backups need a full copy. Raises HostError.
+    """
+    sizing_options = server_options(measure_variables(facts), read_options(facts.parameters_file))
+    argv = (*SERVER, *sizing_options, *START_ALONE, "--init-file=/dev/null")
+    with commands.spawn(argv, DATA_STALL) as server, closing(Session(str(ALONE_SOCKET))) as session:
+        for _ in polls(FOREVER, POLL_S):
+            if server.poll() is not None:
+                raise HostError("the server has exited before its id counters could be advanced")
+            with suppress(DisconnectedError, TimedOutError):
+                session.query("SELECT 1")
+                break
+        advance_all(session, {})
+        server.terminate()
+        server.wait()
 
 
 def describe_seeding(seed: SeedingProgress, host: str) -> str:

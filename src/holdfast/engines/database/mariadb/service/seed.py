@@ -15,6 +15,7 @@ from pathlib import Path
 
 from holdfast.engines.backup.schedule import format_utc_second
 from holdfast.host import files, records
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import refuse_outdated
 
@@ -112,6 +113,7 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
     if target.before_number:
         coverage = f"as you asked, it ends before transaction {target.before_number}"
     caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)
+    caveats += f"; each id counter skips {MARGIN_TEXT}"
     files.replace(SEED_MESSAGE_FILE, f"the database comes from its backups: {coverage}{caveats}\n")
     restore = Restore(SEED, planned_at=str(time.time()), old_history=base_backup.history, target=target)
     record_phase(restore, RESTORING)

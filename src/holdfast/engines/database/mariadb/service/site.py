@@ -23,11 +23,12 @@ from holdfast.host.waiting import FOREVER, polls
 
 from . import replication
 from .accounts import REPLICATION_ACCOUNT
+from .counters import advance_all
 from .datadir import move_to_quarantine
 from .facts import COPIES, TAKEOVER_FILE, GaleraFacts, read_facts
 from .replication import TIMEOUT_S, ReplicationSource, disconnect, read_last_logged_number, read_link
 from .session import MISSING_OBJECT_ERRORS, Session, SqlError, kill_session, list_client_sessions, quoted
-from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
+from .standby import Heartbeat, Lineage, Step, count_margins, leading_step, may_write, standby_step
 
 POLL_S, HEARTBEAT_INTERVAL_S, RETRY_S = 0.25, 1.0, 2.0
 # The time until the routers of both sites have marked a member as down. The other site's routers are the slower ones:
@@ -126,13 +127,21 @@ def lead(member: SiteMember, view: SiteView) -> None:
         heartbeat, _ = member.read_heartbeat_and_lineage()
         takeover_number = read_last_logged_number(member.session, member.facts.gtid_domain)
         member.write_value(LINEAGE_TABLE, Lineage(takeover_number, heartbeat.token))
+        skip_lost_ids(member, view, heartbeat)
         member.write_heartbeat(heartbeat, view.term.number)
         print("this site may write")
     elif step is Step.WRITE_HEARTBEAT and abs(time.time() - heartbeat.written_at) > HEARTBEAT_INTERVAL_S - POLL_S:
         if lineage.source_history:
             disconnect(member.session)
             member.write_value(LINEAGE_TABLE, replace(lineage, source_history=""))
+        skip_lost_ids(member, view, heartbeat)
         member.write_heartbeat(heartbeat, view.term.number)
+
+
+def skip_lost_ids(member: SiteMember, view: SiteView, heartbeat: Heartbeat) -> None:
+    """Advance the id counters past those of a lost site. Clients cannot write before the next heartbeat."""
+    if margin_count := count_margins(member.site, view.term, heartbeat):
+        advance_all(member.session, {}, margin_count)
 
 
 def _reports_of_current_term(view: SiteView, layer: str, hosts: Iterable[str]) -> dict[str, Report]:

@@ -86,6 +86,15 @@ def may_write(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage) -> 
     )
 
 
+def count_margins(site: str, term: Term, heartbeat: Heartbeat) -> int:
+    """Return by how many margins (`host/counters.py`) ``site`` must advance its ids before its next heartbeat."""
+    # A heartbeat of this term shows that this site has taken over already, or that the other one has handed over.
+    if not term.lost or heartbeat.term == term.number:
+        return 0
+    # If this site has not followed the lost one, it lacks the margin that the lost one skipped when it took over.
+    return 2 if heartbeat.site == site else 1
+
+
 def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, remote_reports: Reports) -> Step:
     """Return the next step of the site in charge. ``remote_reports`` are those of the other site's members."""
     if may_write(site, term, heartbeat, lineage):

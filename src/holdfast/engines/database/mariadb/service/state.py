@@ -76,6 +76,7 @@ class Restore:
     - ``last_host``: the host that stops last, and so has the last commit of the old history.
     - ``previous``: the restore before this one.
     - ``is_abandoned``: the operator has asked for a rollback.
+    - ``undone_restore``: for an undo, the ``planned_at`` of the restore that is undone.
     """
 
     request: str = ""
@@ -90,6 +91,7 @@ class Restore:
     last_host: str | None = None
     previous: "Restore | None" = None
     is_abandoned: bool | None = None
+    undone_restore: str | None = None
 
 
 @stored_keys(backup_description="restores", error="failed")

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from holdfast.host import commands, files
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.host.errors import HostError
 
 from .archive import local_binlogs
@@ -52,6 +53,7 @@ def assess(facts: GaleraFacts) -> None:
         raise HostError(f"the data on {facts.host} is obsolete: it is from before a restore")
     complete_until = format_time(synced_at - EVICTION_NOTICE_S)
     print(f"{facts.host} has the commits up to {complete_until} UTC; any later ones may be lost")
+    print(f"so that no id is given twice, each counter skips {MARGIN_TEXT}")
     if state.damage:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     catalog, errors = read_catalog(facts) if facts.store_program else ((), {})

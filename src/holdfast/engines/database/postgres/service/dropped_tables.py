@@ -35,6 +35,8 @@ T_HOFF_OFFSET = 22
 RELKIND_OFFSET = 115
 # The values of relkind for relations that hold data. b"" means an unknown kind, which may hold data too.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
+# The names of the server's own transient tables. An application's table may begin with pg_ too.
+REWRITE_COPY = re.compile(r"pg_(temp|toast)_\d+")
 # The temporary name of a database that is being restored from a backup. Dropping that database loses no data.
 LOADING_DATABASE = "holdfast_loading"
 # The name suffix of a temporary database in which a dump was tested. Dropping that one loses no data either.
@@ -143,7 +145,7 @@ def describe_loss(data: Path, commit: re.Match[str], run_waldump: WalDump, look_
         # If a dropped table's name cannot be recovered, the table is assumed to be such a copy, provided that the
         # transaction also created a table.
         is_rewrite = any(row.catalogue(data) == PG_TYPE_OID for row in inserted_rows)
-        user_tables = [name for name in tables if not name.startswith("pg_") and (name or not is_rewrite)]
+        user_tables = [name for name in tables if not REWRITE_COPY.fullmatch(name) and (name or not is_rewrite)]
         return describe_tables(user_tables, "dropped")
     # Files were removed, but no object was dropped: the transaction truncated the tables that it had locked.
     if not oids:

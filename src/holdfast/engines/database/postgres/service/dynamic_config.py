@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import commands, records
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
 
@@ -31,8 +32,12 @@ from .postmaster import extract_fatal_errors
 # - ROLLBACK_KEY holds the previous configuration for a rollback. Patroni ignores it.
 # - STANDBY_KEY names the server that a standby site follows (see `site.py`). Removing it promotes that site.
 PAUSE_KEY, ROLLBACK_KEY, STANDBY_KEY = "pause", "former", "standby_cluster"
+# Another key that Patroni ignores: the number of margins by which the sequences must still be advanced (`site.py`).
+# While it is set, the routers send no client to the leader (`sitecustomize.py`).
+MARGINS_DUE_KEY = "margins_due"
 # While this is set, a commit waits for a replica even if there is none.
 STRICT_KEY = "synchronous_mode_strict"
+RUNTIME_KEYS = (PAUSE_KEY, STANDBY_KEY, MARGINS_DUE_KEY)
 # The timeout for all waits in `configure` together.
 CONFIGURE_TIMEOUT_S = 170.0
 # If a member is still being cloned or restored after this time, this program exits with EX_TEMPFAIL. `apply` then
@@ -97,6 +102,7 @@ def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
         sys.exit(f"{error}: {read_start_errors(facts, started_at)}")
     if restored_to := read_bootstrap_state(facts, RESTORED_TO_KEY):
         print(f"the database comes from its backups: it has all writes until {restored_to}, and none after that")
+        print(f"so that no id is given twice, each sequence has skipped {MARGIN_TEXT}")
         Path(facts.bootstrap_file).unlink()
     # Patroni reports which parameters need a restart only after it has read the change.
     time.sleep(PROPAGATION_DELAY_S)
@@ -134,7 +140,7 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
         current_config = api.request("/config")
-        stored_config = omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, ROLLBACK_KEY)
+        stored_config = omit_keys(current_config, *RUNTIME_KEYS, ROLLBACK_KEY)
         if new_config != stored_config:
             # A configuration is a safe rollback target only if the server is running with it.
             is_in_use = is_running(api) and not has_pending_restart(api)
@@ -149,8 +155,8 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
 
 
 def add_runtime_keys(config: Config, current_config: Config) -> Config:
-    """Return ``config`` with `PAUSE_KEY` and `STANDBY_KEY` copied from ``current_config``, if they are set."""
-    return config | {key: current_config[key] for key in (PAUSE_KEY, STANDBY_KEY) if key in current_config}
+    """Return ``config`` with the `RUNTIME_KEYS` copied from ``current_config``, if they are set."""
+    return config | {key: current_config[key] for key in RUNTIME_KEYS if key in current_config}
 
 
 def has_pending_restart(api: PatroniApi) -> bool:

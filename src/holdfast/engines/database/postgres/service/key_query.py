@@ -1,15 +1,7 @@
 """The psql script that measures how close each sequence of a database is to running out of values."""
 
-# Prints a JSON row ["key", {"name": …, "share": …, "left": …}] for each of the sequences that are closest to their
-# end. "share" is the used fraction of the sequence's range, and "left" is the number of remaining values.
-#
-# The range is limited by the sequence's own maximum, and by the type of every column that stores its values. Those
-# are the columns that the sequence fills, and the foreign keys that refer to them.
-#
-# Reading a sequence locks it until the end of the transaction. The sequences are therefore read in batches of 200,
-# so that the server's lock table cannot overflow.
-KEYS_SCRIPT = r"""
-WITH filled (sequence, relation, attnum) AS (
+# Table expressions that end with `columns`: the columns that each sequence fills, and the foreign keys to them.
+SEQUENCE_COLUMNS = """filled (sequence, relation, attnum) AS (
     SELECT objid, refobjid, refobjsubid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'i'
     UNION ALL
     SELECT refobjid, adrelid, adnum FROM pg_depend JOIN pg_attrdef ON oid = objid
@@ -19,7 +11,17 @@ WITH filled (sequence, relation, attnum) AS (
     UNION ALL
     SELECT sequence, conrelid, conkey[array_position(confkey, attnum::int2)], true
     FROM filled JOIN pg_constraint ON confrelid = relation AND attnum = ANY (confkey)
-), ranges AS (
+)"""
+# Prints a JSON row ["key", {"name": …, "share": …, "left": …}] for each of the sequences that are closest to their
+# end. "share" is the used fraction of the sequence's range, and "left" is the number of remaining values.
+#
+# The range is limited by the sequence's own maximum, and by the type of every column that stores its values. Those
+# are the columns that the sequence fills, and the foreign keys that refer to them.
+#
+# Reading a sequence locks it until the end of the transaction. The sequences are therefore read in batches of 200,
+# so that the server's lock table cannot overflow.
+KEYS_SCRIPT = rf"""
+WITH {SEQUENCE_COLUMNS}, ranges AS (
     SELECT DISTINCT ON (seqrelid) seqrelid, seqstart, seqincrement,
         coalesce(relation::regclass || '.' || attname, seqrelid::regclass::text) AS name,
         CASE WHEN seqincrement > 0 THEN least(seqmax, type_max) ELSE greatest(seqmin, -type_max - 1) END AS last
@@ -36,4 +38,4 @@ SELECT format($$SELECT jsonb_build_array('key', jsonb_build_object(
     string_agg(format('(%s::oid, %L, %s::numeric, %s::numeric, %s)',
         seqrelid, regexp_replace(name, '^public\.', ''), seqstart, last, seqincrement), ', '))
 FROM (SELECT *, row_number() OVER () / 200 AS batch FROM ranges) AS numbered GROUP BY batch \gexec
-"""
+"""  # noqa: S608

@@ -12,14 +12,18 @@ import re
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from holdfast.engines.database.postgres.database_settings import COPY_SETTINGS_QUERY, LOCALE_OPTIONS_QUERY
 from holdfast.host import commands
+from holdfast.host.counters import merge_marks
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
+from .counters import advance, read_counters
 from .dropped_tables import LOADING_DATABASE
+from .key_query import SEQUENCE_COLUMNS
 from .sessions import (
     PSQL_OPTIONS,
     SUPERUSER,
@@ -89,6 +93,8 @@ AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM
     OR (other.oid, candidate.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = candidate.tableoid)))
 ORDER BY candidate.oid;
 """
+# The OIDs of the sequences that fill a table's columns.
+TABLE_SEQUENCES_SQL = f"WITH {SEQUENCE_COLUMNS} SELECT sequence FROM filled WHERE relation = :'table'::regclass"  # noqa: S608
 # Counts rows that row security would hide from the table's owner, too.
 COUNT_SQL = r"""BEGIN;
 SELECT format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', oid::regclass) FROM pg_class
@@ -115,6 +121,7 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
     if target in existing_names:
         raise HostError(f"database {target} exists already: drop or rename it first")
     owner = query_database_owner(copy_data, name)
+    advance_copy(copy_data, production_data, name)
     # The database gets its final name only after the load. Otherwise, after a power cut, an empty database could be
     # mistaken for the restored one.
     variables = {"loading": LOADING_DATABASE, "target": target, "owner": owner}
@@ -137,6 +144,31 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
     if excluded_tables:
         message += f"; if you added rows to {excluded_tables}, they are only in the backup"
     return message
+
+
+def advance_copy(copy_data: Path, production_data: Path, database: str) -> None:
+    """Advance a database's sequences in the copy, so that no id is given twice by those that are dumped from it."""
+    is_present = database in list_databases(production_data)
+    live_counters = read_counters(partial(sql, production_data), database) if is_present else {}
+    copy_sql = partial(sql, copy_data)
+    advance(copy_sql, database, read_counters(copy_sql, database), merge_marks({}, live_counters.values()))
+
+
+def advance_restarted(copy_data: Path, production_data: Path, database: str, table: str) -> None:
+    """Advance the sequences of a live table that were restarted after the recovery target.
+
+    Otherwise its new rows would get the ids of the restored ones, which the operator is about to copy back.
+    """
+    live_sql = partial(sql, production_data)
+    restored = {counter.name: counter for counter in read_counters(partial(sql, copy_data), database).values()}
+    oids = set(map(int, sql(production_data, database, TABLE_SEQUENCES_SQL, table=table).split()))
+    marks = merge_marks({}, restored.values())
+    restarted = {
+        oid: counter
+        for oid, counter in read_counters(live_sql, database).items()
+        if oid in oids and counter.name in restored and counter.generation != restored[counter.name].generation
+    }
+    advance(live_sql, database, restarted, marks)
 
 
 def create_extensions(copy_data: Path, production_data: Path, database: str, owner: str) -> list[str]:
@@ -167,7 +199,11 @@ def restore_table(copy_data: Path, production_data: Path, database: str, table: 
     if not original_name:
         raise HostError(f"the backup has no table {table} in {database}")
     name, owner = original_name, query_database_owner(production_data, database)
-    if relation_exists(production_data, database, original_name):
+    is_present = relation_exists(production_data, database, original_name)
+    if is_present:
+        advance_restarted(copy_data, production_data, database, original_name)
+    advance_copy(copy_data, production_data, database)
+    if is_present:
         # The copy is disposable, so the table's schema is changed there, before the dump.
         move_sql = 'CREATE SCHEMA IF NOT EXISTS :"schema"; ALTER TABLE :table SET SCHEMA :"schema"'
         sql(copy_data, database, move_sql, schema=RESTORED, table=original_name)

@@ -6,7 +6,7 @@ recovering server is also killed if it stalls.
 
 import re
 import signal
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -14,9 +14,11 @@ from pathlib import Path
 
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
+from holdfast.host.counters import Counter
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, holds_within
 
+from .counters import RunSql, advance_all, read_all_counters
 from .limits import STANDBY_LIMITS
 from .lineage import check_lineage
 from .postmaster import describe_exit
@@ -97,6 +99,8 @@ class Recovery:
     - ``private_dir``: a folder of the server's user, for its socket and log.
     - ``archive_program``: the program that restores backups.
     - ``parameters``: server parameters that override those in the data directory.
+    - ``advance_counters``: advances the recovered sequences, before any client can connect. By default nothing is
+      known about the ids that were lost.
     """
 
     bin_dir: str
@@ -104,6 +108,7 @@ class Recovery:
     private_dir: Path
     archive_program: str
     parameters: Mapping[str, str] = field(default_factory=dict)
+    advance_counters: Callable[[RunSql], object] = field(default=lambda run_sql: advance_all(run_sql, {}))
 
     def run(self, *target: str, up_to_gap: bool = False, record: RestoreRecord | None = None) -> str:
         """Restore a backup, replay WAL up to a recovery target, and check that every database opens.
@@ -142,10 +147,22 @@ class Recovery:
             raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
         self._fetch_histories()
 
+    def read_counters(self) -> list[Counter]:
+        """Return the sequences of a stopped primary. Raises HostError."""
+        if not self._is_primary():
+            raise HostError("this member has not been the leader")
+        with self._server() as is_up:
+            if not is_up:
+                raise HostError(f"the server does not start: {describe_exit(self._read_log())}")
+            return read_all_counters(self._sql)
+
+    def _is_primary(self) -> bool:
+        is_in_recovery = any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
+        return not is_in_recovery and (self.data / "global/pg_control").exists()
+
     def archive_wal(self) -> None:
         """Archive the WAL that a crash or a recovery has left on a stopped primary. Raises HostError."""
-        is_in_recovery = any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
-        if is_in_recovery or not (self.data / "global/pg_control").exists():
+        if not self._is_primary():
             return
         control = run(f"{self.bin_dir}/pg_controldata", self.data, env={"LC_ALL": "C"}).stdout_or_raise()
         if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
@@ -179,7 +196,7 @@ class Recovery:
             run("touch", path).stdout_or_raise()
 
     def _replay(self, lineage: str, /, **settings: str) -> bool:
-        """Run the recovery, and open every database; return False if the server exits instead.
+        """Run the recovery, open every database, and advance the sequences; return False if the server exits instead.
 
         ``lineage`` is the history that the recovered data must have (see `lineage.py`); "" skips that check.
         """
@@ -187,6 +204,7 @@ class Recovery:
             if is_up:
                 self._open_databases()
                 check_lineage(lineage, partial(self._sql, "postgres"))
+                self.advance_counters(self._sql)
         if not is_up and (higher_limit := increase_prepared_limit(self._read_log())):
             return self._replay(lineage, **(settings | higher_limit))
         return is_up

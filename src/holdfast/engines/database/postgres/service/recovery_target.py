@@ -151,6 +151,8 @@ def plan_restore(
     ]
     if target == "undo" and not abandoned_timelines:
         raise HostError("nothing was restored here yet, so there is nothing to undo")
+    if target == "undo":
+        record = replace(record, undone_restore=past_restores[-1].planned_at)
     target_time = abandoned_timelines[-1].abandoned_at if target == "undo" else datetime.fromisoformat(target)
     target_time = target_time.astimezone(UTC)
     # A time before a restore lies on the timeline that the restore has abandoned.

@@ -23,12 +23,14 @@ from pathlib import Path
 from types import FrameType
 
 from holdfast.host import commands, files, records
+from holdfast.host.counters import Marks, merge_marks
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from . import former_data, roles
-from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
+from .counters import RunSql, advance_all, decode_marks, encode_marks
+from .dcs import CONFIG, LEADER, MARKS, RESTORE, RESTORES, Dcs
 from .facts import MemberFacts, read_facts
 from .maintenance import leave_strict_mode
 from .patroni_api import Json, PatroniApi, list_members
@@ -84,10 +86,14 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     wait_until("this member to stop", hold_file.exists, STOP_TIMEOUT_S)
     # Stop the server explicitly, because a stopping Patroni leaves it running while failover is paused.
     stop_server(facts)
+    # If an earlier attempt has set the data aside, its sequences are saved and its WAL is archived already. The
+    # directory in its place is half restored.
+    has_former_data = not former_data.list_former_data(Path(facts.data))
+    if has_former_data and record.former_leader in (facts.name, ""):
+        save_marks(facts, dcs, record)
     try:
-        # Archive the last WAL, which --undo needs. Skip that if an earlier attempt has set the data aside: its WAL
-        # has been archived already, and the directory in its place is half restored.
-        if not former_data.list_former_data(Path(facts.data)):
+        # Archive the last WAL, which --undo needs.
+        if has_former_data:
             prepare_recovery(facts).archive_wal()
     except HostError as error:
         if record.former_leader in (facts.name, "") and not record.without_undo:
@@ -100,6 +106,28 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
         files.replace(facts.archived_marker, str(error))
     else:
         files.replace(facts.archived_marker, "")
+
+
+def save_marks(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
+    """Record in the dcs how far this stopped member's sequences have come, if they can be read. Raises DcsError."""
+    try:
+        counters = prepare_recovery(facts).read_counters()
+    except HostError as error:
+        print(f"the sequences cannot be read here, so they may skip the margin: {error}")
+        return
+    # Without a leader, nobody knows whether this member has the last commits.
+    marks = merge_marks(read_marks(dcs, record), counters, are_final=record.former_leader == facts.name)
+    dcs.change({MARKS: encode_marks(marks, identify_former_data(record))})
+
+
+def read_marks(dcs: Dcs, record: RestoreRecord) -> Marks:
+    """Return how far the sequences had come before a restore. Raises DcsError."""
+    return decode_marks(dcs.read(MARKS), identify_former_data(record))
+
+
+def identify_former_data(record: RestoreRecord) -> str:
+    """Return a text that differs for each restore, and changes if an interrupted one finds a new leader."""
+    return f"{record.planned_at} {record.former_timeline}"
 
 
 def prepare_recovery(facts: MemberFacts) -> Recovery:
@@ -130,12 +158,12 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
         try:
             limits = read_current_limits(dcs)
             record = keep_former_data(facts, dcs, record)
-            recover(facts, record, limits)
+            marks = recover(facts, record, limits, read_marks(dcs, record))
             # If no server was running to report the former timeline, derive it: a recovery begins the timeline after
             # the newest one in the archive.
             former_timeline = record.former_timeline or read_newest_timeline(Path(facts.data)) - 1
             record = replace(record, former_timeline=former_timeline)
-            keys = prepare_acceptance(facts, dcs, record)
+            keys = prepare_acceptance(facts, dcs, record) | {MARKS: encode_marks(marks)}
         except Exception as error:
             raise HostError(f"{error}; {try_roll_back(facts, dcs, record)}") from error
         # There is no rollback from here on. Even if the dcs does not answer this write, it may have stored the keys,
@@ -201,14 +229,23 @@ def read_current_limits(dcs: Dcs) -> dict[str, str]:
     return recovery_limits(config.get("postgresql", {}).get("parameters", {}))
 
 
-def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]) -> None:
-    """Bring this member's data to the recovery target. Raises HostError, OSError."""
+def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str], marks: Marks) -> Marks:
+    """Bring this member's data to the recovery target, with its sequences past ``marks``; return the new marks.
+
+    Raises HostError, OSError.
+    """
+    new_marks = dict(marks)
+
+    def advance_counters(run_sql: RunSql) -> None:
+        new_marks.update(advance_all(run_sql, marks))
+
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline_args = ("--timeline", str(record.timeline)) if record.timeline else ()
     former_timeline = record.former_timeline or read_timeline_on_disk(Path(facts.data))
-    recovery = replace(prepare_recovery(facts), parameters=limits)
+    recovery = replace(prepare_recovery(facts), parameters=limits, advance_counters=advance_counters)
     print(recovery.run(*record.target_args, *timeline_args, record=replace(record, former_timeline=former_timeline)))
+    return new_marks
 
 
 def read_timeline_on_disk(data: Path) -> int:

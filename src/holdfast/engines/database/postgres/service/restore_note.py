@@ -36,6 +36,7 @@ class RestoreRecord:
     - ``fork_line``: for a restore from another site's backups, the last line of this site's history file for
       ``timeline``. That line records where the timeline began.
     - ``is_cancelled``: the operator has asked to cancel this unfinished restore.
+    - ``undone_restore``: for an undo, the ``planned_at`` of the restore that is undone.
 
     `operations.py` adds:
 
@@ -68,6 +69,7 @@ class RestoreRecord:
     accepted_at: str | None = None
     is_cancelled: bool | None = None
     is_irreversible: bool | None = None
+    undone_restore: str | None = None
 
     def as_data(self) -> dict[str, object]:
         """Return the record as a dict for JSON. Fields that are None are omitted: a missing key means "unknown"."""

@@ -18,26 +18,28 @@ import sys
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from holdfast.common.stored_keys import stored_keys
 from holdfast.core.contract.hooks import site_state
-from holdfast.core.contract.hooks.site_state import Report, SiteView
+from holdfast.core.contract.hooks.site_state import Report, SiteView, Term
 from holdfast.host import files, records, sites
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 
 from . import remote_archive, standby
-from .dcs import CONFIG, LEADER, Dcs
-from .dynamic_config import STANDBY_KEY, Config, omit_keys, read_config_files
+from .counters import advance_all
+from .dcs import ADVANCED_TERM, CONFIG, LEADER, Dcs
+from .dynamic_config import MARGINS_DUE_KEY, STANDBY_KEY, Config, omit_keys, read_config_files
 from .facts import MemberFacts, read_facts
 from .heartbeat import SLOT, beat_and_report
 from .patroni_api import LOOP_RUN_S, WAKE_UP, PatroniApi
 from .pausing import poolers_paused, wait_for_long_transactions
 from .rebuild import quarantine_data
 from .roles import build_login
-from .sessions import COMMAND_TIMEOUT_S, member_sql, run
+from .sessions import COMMAND_TIMEOUT_S, member_sql, run, sql
 from .switchover import FAST_STOP_TIMEOUT_S
 from .wal import SEGMENT, segment_start_lsn
 
@@ -117,8 +119,12 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     config_json, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
     is_standby = STANDBY_KEY in json.loads(config_json or "{}")
     if view.term.site == member.site:
+        if note_lost_site(facts, view.term):
+            return False
         if is_standby and view.in_charge and own_report:
             take_over(member, view, own_report, config_json)
+        elif not is_standby and leader == facts.name and own_report and own_report.accepts_writes:
+            skip_lost_ids(facts, view.term, config_json)
         return False
     if not is_standby:
         if own_report and own_report.accepts_writes and not view.term.lost:
@@ -143,6 +149,37 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     # If this member holds the leader key, it may be in the middle of a promotion. It counts as fenced only once
     # Patroni has seen the fence, and reports the role standby_leader.
     return leader != facts.name or PatroniApi(facts.url, facts.tls).request("/patroni")["role"] == "standby_leader"
+
+
+def note_lost_site(facts: MemberFacts, term: Term) -> bool:
+    """Before this site writes in a term that began with a loss, record that its sequences must be advanced.
+
+    Returns whether that record was missing. Raises DcsError.
+    """
+    if not term.lost:
+        return False
+    dcs = Dcs(facts)
+    keys = dcs.read_keys(CONFIG, LEADER, ADVANCED_TERM)
+    config = json.loads(keys.get(CONFIG) or "{}")
+    is_writing = LEADER in keys and STANDBY_KEY not in config
+    if not config or is_writing or MARGINS_DUE_KEY in config or keys.get(ADVANCED_TERM) == str(term.number):
+        return False
+    # If this site has not followed the lost one, it lacks the margin that the lost one skipped when it took over.
+    margin_count = 1 if "host" in config.get(STANDBY_KEY, {}) else 2
+    dcs.swap(CONFIG, keys[CONFIG], json.dumps(config | {MARGINS_DUE_KEY: margin_count}))
+    return True
+
+
+def skip_lost_ids(facts: MemberFacts, term: Term, config_json: str) -> None:
+    """On the leader, advance the sequences if that is due, which lets the clients in. Raises HostError, DcsError."""
+    config = json.loads(config_json or "{}")
+    if margin_count := config.get(MARGINS_DUE_KEY):
+        advance_all(partial(sql, Path(facts.data)), {}, margin_count)
+        dcs = Dcs(facts)
+        dcs.change({ADVANCED_TERM: str(term.number)})
+        # The configuration is read again: Patroni may have changed it, and a failed swap would cost another margin.
+        config_json = dcs.read(CONFIG)
+        dcs.swap(CONFIG, config_json, json.dumps(omit_keys(json.loads(config_json), MARGINS_DUE_KEY)))
 
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config_json: str) -> None:
@@ -264,6 +301,9 @@ def may_start_patroni(member: SiteMember) -> bool:
     fence, a new site would bootstrap a database of its own.
     """
     if Path(site_state.IN_CHARGE).exists():
+        # Without a current view, the daemon makes the note as soon as there is one.
+        with suppress(HostError):
+            return not note_lost_site(member.facts, sites.read_view().term)
         return True
     config_json = Dcs(member.facts).read(CONFIG)
     if STANDBY_KEY in json.loads(config_json or "{}"):

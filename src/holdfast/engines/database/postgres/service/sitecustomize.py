@@ -209,6 +209,9 @@ def tag_member() -> None:
       tie in an election. It does not get ``nofailover``, because it must still vote, and must win if it alone has
       the last commits.
 
+    The patch also keeps clients from a leader whose sequences must first be advanced (`MARGINS_DUE_KEY` in
+    `dynamic_config.py`). Routers require that ``xlog`` begins with the location, so another entry is put first.
+
     Patroni's own way to change tags, editing that file and reloading, is too slow: after a restart of the server, the
     old tag would let reads through until the reload.
     """
@@ -233,6 +236,8 @@ def tag_member() -> None:
         is_corrupt = corrupt_marker.exists()
         is_readable = start_time == caught_up_start_time and not is_corrupt
         patroni.tags.update(readable=is_readable, corrupt=is_corrupt, failover_priority=1 if is_corrupt else 2)
+        if cluster and cluster.config and "margins_due" in cluster.config.data and "xlog" in status:
+            status["xlog"] = {"margins_due": True} | status["xlog"]
         return status
 
     handler.get_postgresql_status = get_postgresql_status

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 
 from holdfast.common.stored_keys import stored_keys
 from holdfast.host import commands, files, records
+from holdfast.host.counters import MARGIN_TEXT
 from holdfast.host.errors import HostError
 
 from .facts import MemberFacts, read_facts
@@ -83,6 +84,7 @@ def assess(facts: MemberFacts) -> None:
     segments, archive = list_written_segments(facts), read_archive_end(facts)
     last_commit_time = find_last_commit_time(facts, segments) or f"{control.checkpoint_time} UTC"
     print(f"{facts.name} has the commits up to {last_commit_time}; any later ones may be lost")
+    print(f"so that no id is given twice, each counter skips {MARGIN_TEXT}")
     if facts.corrupt_marker.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare_with_archive(segments[0].name, archive.segment))
