@@ -3,18 +3,16 @@
 The clients are plain drivers with an application's own settings. The tests of each lab build on each other.
 """
 
-import shutil
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from datetime import UTC, datetime
 
 import pytest
 
-from holdfast.host.counters import MARGIN
+from holdfast.host.counters import LOGGED_AHEAD, MARGIN
 from holdfast.testing.lab.plan import gateway
-from holdfast.testing.lab.processes import machine_directory
-from holdfast.testing.lab.steps import lab_of
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Till
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.storage import sftp_storage
@@ -36,6 +34,7 @@ layers:
 THREE_HOSTS = "name: ids\nhosts: {a: 10.80.93.11, b: 10.80.93.12, c: 10.80.93.13}\n" + LAYERS.replace(
     "edge: {}", "edge: {vip: 10.80.93.100}"
 )
+ONE_HOST = "name: lastids\nhosts: {a: 10.80.96.11}\n" + LAYERS
 TWO_SITES = f"""\
 name: farids
 sites: {{north: {{}}, south: {{standby: true}}}}
@@ -61,7 +60,7 @@ while True:
         time.sleep(0.02)
 """
 AS_APPLICATION = 'set -a; . /etc/holdfast/app-$0.env; exec python3 -c "$@"'
-VALKEY = r""". /etc/holdfast/app-pgtill.env; url=${CACHE_URL%%\?*}; login=${url%@*}
+VALKEY = r""". /etc/holdfast/app-$0.env; url=${CACHE_URL%%\?*}; login=${url%@*}
 REDISCLI_AUTH=${login##*:} valkey-cli --user app --cacert /etc/holdfast/ca.crt -u "rediss://${url#*@}" "$@" """
 each_till = pytest.mark.parametrize("till", TILLS, ids=lambda till: till.engine)
 
@@ -89,14 +88,26 @@ def start(cluster: LabCluster) -> None:
         register(cluster, "a", till, 5)
 
 
+@contextmanager
+def backed_up_off_site(folders: pytest.TempPathFactory, name: str, spec: str) -> Iterator[LabCluster]:
+    with (
+        own_cluster(folders, name, spec, "till") as cluster,
+        sftp_storage(gateway(cluster.lab.plan), cluster.folder / "storage", cluster.folder) as storage,
+    ):
+        cluster.edit("backup: {}", f"backup: {{to: [{storage}]}}")
+        start(cluster)
+        cluster.holdfast("backup", "run", "-y", timeout_s=COMMAND_S)
+        yield cluster
+
+
 def restore(cluster: LabCluster, till: Till, *options: str) -> str:
     said = cluster.holdfast("restore", "--layer", till.database, *options, "-y", timeout_s=COMMAND_S).stderr
     print(said)
     return " ".join(said.split())
 
 
-def cache(cluster: LabCluster, *command: str) -> list[str]:
-    return cluster.inside("a", "bash", "-c", VALKEY, "-", *command).split()
+def cache(cluster: LabCluster, till: Till, *command: str) -> list[str]:
+    return cluster.inside("a", "bash", "-c", VALKEY, till.app, *command).split()
 
 
 def take_moment() -> str:
@@ -110,13 +121,7 @@ class TestOneSite:
     @pytest.fixture(scope="class")
     @staticmethod
     def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
-        with (
-            own_cluster(tmp_path_factory, "ids", THREE_HOSTS, "till") as cluster,
-            sftp_storage(gateway(cluster.lab.plan), cluster.folder / "storage", cluster.folder) as storage,
-        ):
-            cluster.edit("backup: {}", f"backup: {{to: [{storage}]}}")
-            start(cluster)
-            cluster.holdfast("backup", "run", "-y", timeout_s=COMMAND_S)
+        with backed_up_off_site(tmp_path_factory, "ids", THREE_HOSTS) as cluster:
             yield cluster
 
     @each_till
@@ -124,21 +129,26 @@ class TestOneSite:
         moment = take_moment()
         removed, tickets = register(shop, "a", till, 100), register(shop, "a", till, 100, "tickets")
         ask(shop, "a", till, "TRUNCATE tickets" + (" RESTART IDENTITY" if till is POSTGRES else ""))
-        cache(shop, "FLUSHALL")
-        cache(shop, "RPUSH", "jobs", "first", "second")
+        cache(shop, till, "FLUSHALL")
+        cache(shop, till, "RPUSH", "jobs", "first", "second")
         assert "1,000,000" in restore(shop, till, "--to", moment)
         assert not has_row(shop, "a", till, removed[0])
         after_restore = register(shop, "a", till, 100)
-        assert min(after_restore) == max(removed) + 1 + (0 if till is POSTGRES else MARGIN)
+        skipped_count = min(after_restore) - max(removed) - 1
+        assert 0 <= skipped_count <= LOGGED_AHEAD if till is POSTGRES else skipped_count >= MARGIN
         assert register(shop, "a", till, table="tickets") > [max(tickets)]
-        assert cache(shop, "KEYS", "*jobs") == []
+        assert cache(shop, till, "KEYS", "*jobs") == []
 
-        cache(shop, "RPUSH", "later-jobs", "third")
+        cache(shop, till, "RPUSH", "later-jobs", "third")
         restore(shop, till, "--undo")
         assert (has_row(shop, "a", till, removed[0]), has_row(shop, "a", till, after_restore[0])) == (True, False)
         assert register(shop, "a", till) > [max(after_restore)]
-        assert cache(shop, "KEYS", "*jobs") + cache(shop, "LRANGE", "jobs", "0", "-1") == ["jobs", "first", "second"]
-        find = ("sh", "-c", "grep -rl later-jobs /var/lib/valkey.kept")
+        assert cache(shop, till, "KEYS", "*jobs") + cache(shop, till, "LRANGE", "jobs", "0", "-1") == [
+            "jobs",
+            "first",
+            "second",
+        ]
+        find = ("sh", "-c", f"grep -rl later-jobs /var/lib/valkey-cache.{till.app}.kept")
         assert any(shop.inside(host, *find, check=False) for host in shop.hosts)
 
     @each_till
@@ -161,16 +171,14 @@ class TestOneSite:
         for till in TILLS:
             assert register(shop, "c", till) > [max(lost[till]) + MARGIN // 2]
 
-    def test_a_new_server_with_the_off_site_backups(self, shop: LabCluster) -> None:
-        lost = {till: register(shop, "c", till, 100) for till in TILLS}
-        shop.power("off", "c")
-        shutil.rmtree(machine_directory(shop.lab.plan.name, "c"))
-        shop.holdfast("lab", "up", timeout_s=400)
-        shop.lab = lab_of(shop.file, shop.design)
-        said = shop.holdfast("apply", "-y", timeout_s=COMMAND_S).stderr
+
+def test_a_new_server_with_the_off_site_backups(tmp_path_factory: pytest.TempPathFactory) -> None:
+    with backed_up_off_site(tmp_path_factory, "lastids", ONE_HOST) as shop:
+        lost = {till: register(shop, "a", till, 100) for till in TILLS}
+        said = shop.replace("a")
         assert said.count("1,000,000") == len(TILLS), said
         for till in TILLS:
-            assert register(shop, "c", till) > [max(lost[till]) + MARGIN // 2]
+            assert register(shop, "a", till) > [max(lost[till]) + MARGIN // 2]
 
 
 class TestTwoSites:
@@ -191,27 +199,30 @@ class TestTwoSites:
         assert "1,000,000" in said
         return {till: client.result() for till, client in clients.items()}
 
-    def test_a_lost_site_and_then_the_other(self, shop: LabCluster) -> None:
+    def test_a_lost_site(self, shop: LabCluster) -> None:
         with shop.cut_between(["a"], ["z"]):
             lost = {till: register(shop, "a", till, 100) for till in TILLS}
             shop.power("off", "a")
-        at_south = self.lose_site(shop, "z", "south", "north")
+        first_ids = self.lose_site(shop, "z", "south", "north")
         for till in TILLS:
             assert not has_row(shop, "z", till, lost[till][0])
-            assert MARGIN < at_south[till][0] < MARGIN + 100
-            at_south[till] = register(shop, "z", till, 500)
+            assert MARGIN < first_ids[till][0] < MARGIN + 100
 
-        # North returns without ever having followed.
+    def test_the_lost_site_follows_and_a_planned_switch_skips_nothing(self, shop: LabCluster) -> None:
+        shop.power("on", "a")
+        shop.ready(400)
+        before = {till: register(shop, "z", till)[0] for till in TILLS}
+        shop.holdfast("site", "switch", "north", "-y", timeout_s=COMMAND_S)
+        for till in TILLS:
+            assert before[till] < register(shop, "a", till)[0] < before[till] + 100
+
+    def test_a_site_that_never_saw_the_other_take_over(self, shop: LabCluster) -> None:
+        shop.ready(300)
+        shop.power("off", "a")
+        self.lose_site(shop, "z", "south", "north")
+        lost = {till: register(shop, "z", till, 500) for till in TILLS}
         shop.power("off", "z")
         shop.power("on", "a")
-        print(shop.holdfast("site", "switch", "north", "--lost", "south", "-y", expect=None).stderr)
+        first_ids = self.lose_site(shop, "a", "north", "south")
         for till in TILLS:
-            assert register(shop, "a", till) > [max(at_south[till])]
-
-    def test_the_standby_follows_and_a_planned_switch_skips_nothing(self, shop: LabCluster) -> None:
-        shop.power("on", "z")
-        shop.ready(400)
-        before = {till: register(shop, "a", till)[0] for till in TILLS}
-        shop.holdfast("site", "switch", "south", "-y", timeout_s=COMMAND_S)
-        for till in TILLS:
-            assert before[till] < register(shop, "z", till)[0] < before[till] + 100
+            assert first_ids[till] > [max(lost[till])]

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -23,8 +24,9 @@ from holdfast.engines.database.mariadb.service.state import (
     Restore,
 )
 from holdfast.host import commands, files
+from holdfast.host.counters import Counter, Mark, Marks
 from holdfast.host.errors import HostError
-from tests.support.galera import member_a, server
+from tests.support.galera import Scripted, member_a, server
 
 JOB = Restore("latest", "7.0", old_history="one", target=RecoveryTarget("one"), host="a", last_host="b")
 
@@ -39,6 +41,7 @@ class Host:
     role: str = "writer"
     refuses: str = ""
     calls: list[str] = field(default_factory=list)
+    advanced_past: list[Marks] = field(default_factory=list)
 
     def systemctl(self, verb: str, *_: str, **__: float) -> commands.Result:
         self.calls.append(f"{verb} while {read_last_restore().phase or 'none'}")
@@ -74,7 +77,13 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         "LAST_VIEW": found.data / "gvwstate.dat",
         "ARCHIVED_BINLOG_FILE": tmp_path / "archived",
         "NO_UNDO_BACKUP_FILE": tmp_path / "unsaved",
+        "MARKS_FILE": tmp_path / "marks.json",
         "START_TIMEOUT_S": 0.0,
+        "start": lambda *_: None,
+        "stop": lambda _: None,
+        "Session": lambda *_: Scripted({}),
+        "read_counters": lambda _: [Counter("orders", 81, 1, 1000)],
+        "advance_all": lambda _, marks: found.advanced_past.append(marks) or [Counter("orders", 172, 1, 1000)],
         "run_as_server_user": found.as_server,
         "restored_copy_at": lambda folder: SimpleNamespace(remove=lambda: files.remove(folder)),
         "fetch_states": lambda *_: found.others,
@@ -84,6 +93,16 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(commands, "systemctl", found.systemctl)
     monkeypatch.setattr(files, "flush", lambda *_: None)
     return found
+
+
+def test_restored_counters_pass_the_former_ones_even_if_the_hold_is_repeated(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restore.hold(host.facts, JOB)
+    monkeypatch.setattr(restore, "read_counters", Mock(side_effect=HostError("the server does not run")))
+    for step in (restore.hold, restore.finish, restore.finish):
+        step(host.facts, JOB)
+    assert (host.advanced_past, restore.read_marks()) == ([{"orders": Mark(81)}], {"orders": Mark(172)})
 
 
 def test_the_journal_is_ahead_of_every_start_and_a_finished_restore_is_not_undone(host: Host) -> None:

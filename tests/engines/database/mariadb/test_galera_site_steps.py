@@ -96,6 +96,26 @@ def test_a_member_becomes_writable_only_with_an_open_gate_and_its_own_heartbeat(
     assert session.ran("SET GLOBAL") == ["SET GLOBAL read_only = 0"] * writes
 
 
+@pytest.mark.parametrize(
+    ("beat", "steps"),
+    [
+        pytest.param(replace(BEAT, site="south", term=2), ["skip 1", "UPDATE"], id="it has followed"),
+        pytest.param(BEAT, ["skip 2", "UPDATE"], id="it was off"),
+        pytest.param(replace(BEAT, site="south", term=3, is_final=True), ["UPDATE"], id="all has arrived"),
+        pytest.param(replace(BEAT, term=3), ["UPDATE"], id="it is writing already"),
+    ],
+)
+def test_ids_are_skipped_before_the_heartbeat_that_follows_a_lost_site(
+    own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch, beat: Heartbeat, steps: list[str]
+) -> None:
+    knows(monkeypatch, Term(3, "north", lost=True), in_charge=True)
+    member, session = in_north(own, beat, writable=False)
+    monkeypatch.setattr(site, "read_last_logged_number", lambda *_: 0)
+    monkeypatch.setattr(site, "advance_all", lambda _session, _marks, count: session.query(f"skip {count}"))
+    site.reconcile(member)
+    assert [statement[:6] for statement in session.ran("skip", "UPDATE")] == steps
+
+
 @pytest.fixture
 def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What was done with dumps, in order."""

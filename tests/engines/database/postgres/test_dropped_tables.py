@@ -79,6 +79,14 @@ def test_a_drop_whose_row_was_replaced_is_found_and_gets_no_other_name(
     assert found(tmp_path, records, STATS, monkeypatch, (REUSED,)) == "table (name unknown) was dropped"
 
 
+@pytest.mark.parametrize(("name", "is_loss"), [("pg_search_documents", True), ("pg_temp_16385", False)])
+def test_only_the_servers_own_copies_are_no_loss(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, is_loss: bool
+) -> None:
+    description = found(tmp_path, DROPPED, STATS, monkeypatch, (page(16385, (name, b"r")),))
+    assert description == (f"table {name} was dropped" if is_loss else "")
+
+
 def test_a_name_that_has_left_its_page_is_read_from_a_full_page_image(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,7 @@ from holdfast.core.contract.probes import State
 from holdfast.core.contract.templates import program_source
 from holdfast.core.contract.warnings import Code
 from holdfast.engines.database.postgres.readings import read_postgres
+from holdfast.engines.database.postgres.service.dynamic_config import MARGINS_DUE_KEY
 from tests.support import project
 
 # What the patches touch, with the names and signatures of Patroni 4.0.7 and 4.1.4.
@@ -111,12 +112,19 @@ print(*(name for name, found in (effects | {"reload": server.reloaded}).items() 
 READS = """
 from types import SimpleNamespace as Has
 from patroni import api
-handler, patroni = object.__new__(api.RestApiHandler), Has(tags={}, dcs=Has(cluster=Has(status=Has(last_lsn=100))))
+cluster = Has(status=Has(last_lsn=100), config=None)
+handler, patroni = object.__new__(api.RestApiHandler), Has(tags={}, dcs=Has(cluster=cluster))
 handler.server = Has(patroni=patroni)
 for start, lsn in ((1, 90), (1, 100), (1, 90), (2, 90)):
     handler.answer = dict(postmaster_start_time=start, replication_state="streaming", xlog={"replayed_location": lsn})
     handler.get_postgresql_status()
     print(int(patroni.tags["readable"]), end="")
+"""
+ROUTED = f"""{READS}
+import json
+for data in ({{}}, {{"{MARGINS_DUE_KEY}": 1}}):
+    cluster.config, handler.answer = Has(data=data), dict(xlog={{"location": 100}})
+    print(int('"xlog": {{"location"' in json.dumps(handler.get_postgresql_status())), end="")
 """
 LEADER = {"status": {"state": "running", "role": "primary"}, "cluster": {}, "details": {}}
 
@@ -221,6 +229,10 @@ def test_a_replica_is_readable_once_it_has_caught_up_unless_it_is_corrupt(tmp_pa
     assert start(tmp_path, main=READS) == ({"0110"}, "")
     (tmp_path / "data.corrupt").touch()
     assert start(tmp_path, main=READS) == ({"0000"}, "")
+
+
+def test_routers_pass_over_a_leader_whose_sequences_are_not_advanced_yet(tmp_path: Path) -> None:
+    assert start(tmp_path, main=ROUTED) == ({"0110" + "10"}, "")
 
 
 @pytest.mark.parametrize("is_guarded", [True, False])

@@ -26,6 +26,7 @@ from holdfast.engines.database.postgres.service.recovery_target import plan_rest
 from holdfast.engines.database.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY, increase_prepared_limit
 from holdfast.engines.database.postgres.service.restore_note import RestoreRecord
 from holdfast.host import commands, files, records
+from holdfast.host.counters import Counter, Mark
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError, TimedOutError
 from tests.support.databases import Keys, facts
@@ -99,11 +100,11 @@ def test_a_restore_ends_with_a_new_leader_and_the_old_configuration(
 ) -> None:
     dcs, patroni = Cluster({"config": json.dumps(CONFIG), "sync": "old", "initialize": "7"}), Patroni()
     deeds: list[str] = []
-    monkeypatch.setattr(restore, "recover", lambda *_: deeds.append("recover"))
+    monkeypatch.setattr(restore, "recover", lambda *_: deeds.append("recover") or {})
     monkeypatch.setattr(restore, "set_passwords", lambda *_: deeds.append("passwords"))
     monkeypatch.setattr(restore, "PatroniApi", lambda *_: patroni)
     restore.restore(own, dcs, NOTE)
-    assert set(dcs.all()) == {"config", "initialize", "restores", "leader"}
+    assert set(dcs.all()) == {"config", "initialize", "restores", "leader", "marks"}
     assert json.loads(dcs.all()["config"])["synchronous_mode_strict"], "commits waited for a replica"
     assert (patroni.patches, Path(own.strict_marker).exists()) == ([{"synchronous_mode_strict": False}], False)
     restore.hold(own, dcs, NOTE)
@@ -139,7 +140,7 @@ def test_a_restore_of_a_database_that_was_down_can_be_undone(
 ) -> None:
     dcs, note = Cluster({"config": "{}"}), replace(ALONE, former_leader="", former_timeline=0)
     segment = Path(own.data, "pg_wal/000000050000000000000009")
-    monkeypatch.setattr(restore, "recover", lambda *_: files.replace(segment, ""))
+    monkeypatch.setattr(restore, "recover", lambda *_: files.replace(segment, "") or {})
     for name in ("set_passwords", "wait_for_replica"):
         monkeypatch.setattr(restore, name, lambda *_: None)
     restore.restore(own, dcs, note)
@@ -150,7 +151,7 @@ def test_a_restore_of_a_database_that_was_down_can_be_undone(
 
 def test_the_only_member_waits_for_no_replica(own: MemberFacts, monkeypatch: pytest.MonkeyPatch) -> None:
     dcs = Cluster({"config": json.dumps(CONFIG)})
-    monkeypatch.setattr(restore, "recover", lambda *_: files.replace(Path(own.data, "PG_VERSION"), ""))
+    monkeypatch.setattr(restore, "recover", lambda *_: files.replace(Path(own.data, "PG_VERSION"), "") or {})
     monkeypatch.setattr(restore, "set_passwords", lambda *_: None)
     monkeypatch.setattr(restore, "wait_for_replica", fail)
     restore.restore(own, dcs, replace(ALONE, is_only_member=True))
@@ -272,6 +273,21 @@ def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
     assert (found.facts["archived"], "no repository has accepted 0007" in found.reason) == (fact, waiting)
 
 
+@pytest.mark.parametrize(("leader", "generation"), [("b", "16400"), ("", "")], ids=["the leader", "no leader"])
+def test_marks_are_exact_only_from_the_leader_and_for_one_restore(
+    own: MemberFacts, monkeypatch: pytest.MonkeyPatch, leader: str, generation: str
+) -> None:
+    dcs, record = Keys({}), replace(NOTE, former_leader=leader)
+    recovery = Mock()
+    recovery.read_counters.side_effect = HostError("killed"), [Counter("app.orders", 81, 1, 1000, "16400")]
+    monkeypatch.setattr(restore, "prepare_recovery", lambda _: recovery)
+    restore.save_marks(own, dcs, record)
+    assert restore.read_marks(dcs, record) == {"app.orders": Mark(81, generation)}
+    recovery.read_counters, later_record = fail, replace(record, planned_at="later")
+    restore.save_marks(own, dcs, later_record)
+    assert restore.read_marks(dcs, later_record) == {"app.orders": Mark(81)}
+
+
 def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: MemberFacts) -> None:
     Path(own.strict_marker).write_text('{"synchronous_mode_strict": false}')
     with pytest.raises(ConnectionRefusedError):
@@ -305,7 +321,7 @@ def recovery(folder: Path, log: str, archive: str = "true") -> Recovery:
     (folder / "script").write_text(log)
     command(folder / "bin/postgres", POSTGRES)
     command(folder / "bin/pg_isready", f"test -e {folder}/ready")
-    command(folder / "bin/psql", "echo app")
+    command(folder / "bin/psql", "grep -q last_value || echo app")
     return Recovery(str(folder / "bin"), folder, folder, command(folder / "archive", archive))
 
 

@@ -329,7 +329,7 @@ def test_a_copy_is_made_where_nobody_leads() -> None:
     ],
 )
 def test_a_moment_tells_the_archive_what_to_give(more: dict[str, Any], target: tuple[str, ...]) -> None:
-    note = {"at": None, "what": "", "to": ["time", "2026-12-18 14:00:00+00"], **more}
+    note = {"at": None, "what": "", "since": "", "to": ["time", "2026-12-18 14:00:00+00"], **more}
     assert read_recovery_targets(Output(0, json.dumps([note])))[0].arguments == target
 
 

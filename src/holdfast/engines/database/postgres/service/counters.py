@@ -18,7 +18,8 @@ BATCH_SIZE = 200
 # The dcs refuses a request above 1.5 MB. This limit is enough for about 50,000 sequences.
 MAX_SAVED_BYTES = 700_000
 # Prints a line for each sequence: its name in hexadecimal, OID, file, step, last possible value, whether it cycles,
-# its current value, and whether that value was given out. A restart gives a sequence a new file.
+# its current value, and whether that value was given out. A restart gives a sequence a new file. An unlogged one is
+# printed without its file, because a crash restarts it in place.
 #
 # Only a query by name shows the value of an unused sequence. If the owner puts a view in its place meanwhile, the
 # server refuses to run the view. The names stay in the database's own encoding, which may have no conversion.
@@ -42,7 +43,8 @@ WITH {SEQUENCE_COLUMNS}, column_limits (sequence, highest) AS (
     GROUP BY sequence, relation
 ), limits AS (SELECT sequence, min(highest) AS highest FROM column_limits GROUP BY sequence)
 SELECT format('SELECT %L, last_value, is_called FROM %s', concat_ws('|',
-    encode(convert_to(seqrelid::regclass::text, getdatabaseencoding()), 'hex'), seqrelid, relfilenode, seqincrement,
+    encode(convert_to(seqrelid::regclass::text, getdatabaseencoding()), 'hex'), seqrelid,
+    CASE relpersistence WHEN 'p' THEN relfilenode::text ELSE '' END, seqincrement,
     CASE WHEN seqincrement > 0 THEN least(seqmax, highest) ELSE greatest(seqmin, -highest) END, seqcycle),
     seqrelid::regclass)
 FROM pg_sequence JOIN pg_class ON oid = seqrelid LEFT JOIN limits ON sequence = seqrelid

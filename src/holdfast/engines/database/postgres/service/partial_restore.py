@@ -199,18 +199,17 @@ def restore_table(copy_data: Path, production_data: Path, database: str, table: 
     if not original_name:
         raise HostError(f"the backup has no table {table} in {database}")
     name, owner = original_name, query_database_owner(production_data, database)
-    is_present = relation_exists(production_data, database, original_name)
-    if is_present:
-        advance_restarted(copy_data, production_data, database, original_name)
-    advance_copy(copy_data, production_data, database)
-    if is_present:
-        # The copy is disposable, so the table's schema is changed there, before the dump.
-        move_sql = 'CREATE SCHEMA IF NOT EXISTS :"schema"; ALTER TABLE :table SET SCHEMA :"schema"'
-        sql(copy_data, database, move_sql, schema=RESTORED, table=original_name)
+    if relation_exists(production_data, database, original_name):
         unqualified_name = original_name.removeprefix(f"{extract_schema(original_name)}.")
         name = f"{RESTORED}.{unqualified_name}"
         if relation_exists(production_data, database, name):
             raise HostError(f"table {name} exists already: drop or rename it first")
+        advance_restarted(copy_data, production_data, database, original_name)
+    advance_copy(copy_data, production_data, database)
+    if name != original_name:
+        # The copy is disposable, so the table's schema is changed there, before the dump.
+        move_sql = 'CREATE SCHEMA IF NOT EXISTS :"schema"; ALTER TABLE :table SET SCHEMA :"schema"'
+        sql(copy_data, database, move_sql, schema=RESTORED, table=original_name)
         sql(production_data, database, 'CREATE SCHEMA IF NOT EXISTS :"schema"', owner, schema=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
         dump_commands = [*dump_missing_dependencies(copy_data, production_data, database, name, Path(folder))]

@@ -110,14 +110,18 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
 
 def save_marks(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     """Record in the dcs how far this stopped member's sequences have come, if they can be read. Raises DcsError."""
-    try:
-        counters = prepare_recovery(facts).read_counters()
-    except HostError as error:
-        print(f"the sequences cannot be read here, so they may skip the margin: {error}")
+    # Seconds after the leader key has gone, the watcher kills whichever server runs on this data. It does so once.
+    for _ in range(2):
+        try:
+            counters = prepare_recovery(facts).read_counters()
+        except HostError as error:
+            reason = error
+            continue
+        # Without a leader, nobody knows whether this member has the last commits.
+        marks = merge_marks(read_marks(dcs, record), counters, are_final=record.former_leader == facts.name)
+        dcs.change({MARKS: encode_marks(marks, identify_former_data(record))})
         return
-    # Without a leader, nobody knows whether this member has the last commits.
-    marks = merge_marks(read_marks(dcs, record), counters, are_final=record.former_leader == facts.name)
-    dcs.change({MARKS: encode_marks(marks, identify_former_data(record))})
+    print(f"the sequences cannot be read here, so they may skip the margin: {reason}")
 
 
 def read_marks(dcs: Dcs, record: RestoreRecord) -> Marks:
