@@ -117,6 +117,34 @@ def take_moment() -> str:
     return moment
 
 
+def restore_and_undo(shop: LabCluster, till: Till) -> None:
+    """Assert that neither gives an id again, and that the undo brings the queued jobs back."""
+    moment = take_moment()
+    removed, tickets = register(shop, "a", till, 100), register(shop, "a", till, 100, "tickets")
+    ask(shop, "a", till, "TRUNCATE tickets" + (" RESTART IDENTITY" if till is POSTGRES else ""))
+    cache(shop, till, "FLUSHALL")
+    cache(shop, till, "RPUSH", "jobs", "first", "second")
+    assert "1,000,000" in restore(shop, till, "--to", moment)
+    assert not has_row(shop, "a", till, removed[0])
+    after_restore = register(shop, "a", till, 100)
+    skipped_count = min(after_restore) - max(removed) - 1
+    assert 0 <= skipped_count <= LOGGED_AHEAD if till is POSTGRES else skipped_count >= MARGIN
+    assert register(shop, "a", till, table="tickets") > [max(tickets)]
+    assert cache(shop, till, "KEYS", "*jobs") == []
+
+    cache(shop, till, "RPUSH", "later-jobs", "third")
+    restore(shop, till, "--undo")
+    assert (has_row(shop, "a", till, removed[0]), has_row(shop, "a", till, after_restore[0])) == (True, False)
+    assert register(shop, "a", till) > [max(after_restore)]
+    assert cache(shop, till, "KEYS", "*jobs") + cache(shop, till, "LRANGE", "jobs", "0", "-1") == [
+        "jobs",
+        "first",
+        "second",
+    ]
+    find = ("sh", "-c", f"grep -rl later-jobs /var/lib/valkey-cache.{till.app}.kept")
+    assert any(shop.inside(host, *find, check=False) for host in shop.hosts)
+
+
 class TestOneSite:
     @pytest.fixture(scope="class")
     @staticmethod
@@ -126,30 +154,7 @@ class TestOneSite:
 
     @each_till
     def test_a_restore_and_its_undo(self, shop: LabCluster, till: Till) -> None:
-        moment = take_moment()
-        removed, tickets = register(shop, "a", till, 100), register(shop, "a", till, 100, "tickets")
-        ask(shop, "a", till, "TRUNCATE tickets" + (" RESTART IDENTITY" if till is POSTGRES else ""))
-        cache(shop, till, "FLUSHALL")
-        cache(shop, till, "RPUSH", "jobs", "first", "second")
-        assert "1,000,000" in restore(shop, till, "--to", moment)
-        assert not has_row(shop, "a", till, removed[0])
-        after_restore = register(shop, "a", till, 100)
-        skipped_count = min(after_restore) - max(removed) - 1
-        assert 0 <= skipped_count <= LOGGED_AHEAD if till is POSTGRES else skipped_count >= MARGIN
-        assert register(shop, "a", till, table="tickets") > [max(tickets)]
-        assert cache(shop, till, "KEYS", "*jobs") == []
-
-        cache(shop, till, "RPUSH", "later-jobs", "third")
-        restore(shop, till, "--undo")
-        assert (has_row(shop, "a", till, removed[0]), has_row(shop, "a", till, after_restore[0])) == (True, False)
-        assert register(shop, "a", till) > [max(after_restore)]
-        assert cache(shop, till, "KEYS", "*jobs") + cache(shop, till, "LRANGE", "jobs", "0", "-1") == [
-            "jobs",
-            "first",
-            "second",
-        ]
-        find = ("sh", "-c", f"grep -rl later-jobs /var/lib/valkey-cache.{till.app}.kept")
-        assert any(shop.inside(host, *find, check=False) for host in shop.hosts)
+        restore_and_undo(shop, till)
 
     @each_till
     def test_a_dropped_table(self, shop: LabCluster, till: Till) -> None:
@@ -215,6 +220,12 @@ class TestTwoSites:
         shop.holdfast("site", "switch", "north", "-y", timeout_s=COMMAND_S)
         for till in TILLS:
             assert before[till] < register(shop, "a", till)[0] < before[till] + 100
+
+    @each_till
+    def test_a_restore_and_its_undo(self, shop: LabCluster, till: Till) -> None:
+        if till is TILLS[0]:
+            shop.holdfast("backup", "run", "-y", timeout_s=COMMAND_S)
+        restore_and_undo(shop, till)
 
     def test_a_site_that_never_saw_the_other_take_over(self, shop: LabCluster) -> None:
         shop.ready(300)

@@ -1,6 +1,7 @@
 """Id counters are read and advanced on a real PostgreSQL, and on a real MariaDB that runs as a cluster of one."""
 
 import os
+import signal
 import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -8,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.core.contract.programs import program_sources
 from holdfast.engines.database.mariadb.service import counters as mariadb
 from holdfast.engines.database.mariadb.service.session import Session, identifier
 from holdfast.engines.database.postgres.service import counters as postgres
@@ -22,7 +24,7 @@ from tests.support.rig import Rig, running_rig
 pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="a rig needs root")]
 
 PACKAGES = ("galera-4", "mariadb-server", "postgresql", "python3", "python3-pymysql", "valkey-server", "valkey-tools")
-HOSTILE = "x'); DROP TABLE \"plain\"; -- `|\\gexec %s {} :a\né"
+HOSTILE = 'x\'); DROP TABLE "plain"; -- `|\\gexec %s {} :a\né'
 SCHEMA = f"""
 CREATE TABLE plain (id serial); CREATE TABLE emptied (id bigint GENERATED ALWAYS AS IDENTITY);
 CREATE TABLE dropped (id serial); CREATE TABLE narrow (id smallserial); CREATE TABLE widened (id smallserial);
@@ -111,23 +113,27 @@ def test_postgres_advances_more_sequences_than_its_lock_table_holds(leader: Post
     assert len(postgres.decode_marks(postgres.encode_marks(merge_marks({}, counters)), "")) == 15000
 
 
-@pytest.fixture(scope="module")
-def galera(rig: Rig, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session]:
+def start_galera(rig: Rig, session: Session) -> None:
     options = ("--wsrep-on=ON", "--wsrep-provider=/usr/lib/galera/libgalera_smm.so", "--binlog-format=ROW")
     options += ("--wsrep-cluster-address=gcomm://", "--wsrep-node-address=127.0.0.1", "--wsrep-new-cluster")
     options += ("--wsrep-mode=STRICT_REPLICATION", "--wsrep-auto-increment-control=OFF", "--skip-networking")
     rig.start("galera", "mariadbd", "--user=root", "--socket=/tmp/galera", *options)
+
+    def is_ready() -> bool:
+        with suppress(HostError):
+            return not session.query("CREATE DATABASE IF NOT EXISTS shop", 60)
+        return False
+
+    assert holds_within(is_ready, 180, 0.5)
+
+
+@pytest.fixture(scope="module")
+def galera(rig: Rig, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session]:
     # The path of a socket must be short.
     link = Path(tmp_path_factory.mktemp("socket"), "galera")
     link.symlink_to(rig.root / "tmp/galera")
     with closing(Session(str(link))) as session:
-
-        def is_ready() -> bool:
-            with suppress(HostError):
-                return not session.query("CREATE DATABASE IF NOT EXISTS shop", 60)
-            return False
-
-        assert holds_within(is_ready, 180, 0.5)
+        start_galera(rig, session)
         yield session
 
 
@@ -170,3 +176,30 @@ def test_mariadb_advances_a_thousand_tables(galera: Session) -> None:
     mariadb.advance(galera, mariadb.read_counters(galera, "many"), {})
     print(f"1,000 tables: {time.monotonic() - begun_s:.1f} s")
     assert [counter.used for counter in mariadb.read_counters(galera, "many")] == [MARGIN] * 1000
+
+
+FORCED_BOOTSTRAP = """
+import sys, types
+sys.path.insert(0, "/program")
+from holdfast.engines.database.mariadb.service import run
+run.measure_variables = lambda _facts: {}
+run.skip_lost_ids(types.SimpleNamespace(parameters_file=run.Path("/etc/mysql/none")))
+"""
+
+
+def test_mariadb_skips_the_margin_after_a_crash_before_a_forced_bootstrap(rig: Rig, galera: Session) -> None:
+    galera.query("DROP DATABASE IF EXISTS many", 600)
+    galera.query(
+        "CREATE TABLE shop.orders (id int AUTO_INCREMENT PRIMARY KEY) SELECT seq id FROM shop.seq_1_to_80", 60
+    )
+    rig.stop("galera", signal.SIGKILL)
+    galera.close()
+    for name, source in program_sources().items():
+        path = Path(f"{rig.root}/program/{name}")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(source)
+    rig.run("sh", "-ec", "mkdir -p /run/mysqld; chown -R mysql /run/mysqld /var/lib/mysql")
+    rig.run("setpriv", "--reuid=mysql", "--regid=mysql", "--init-groups", "python3", "-c", FORCED_BOOTSTRAP)
+    rig.run("sed", "-i", "s/safe_to_bootstrap: 0/safe_to_bootstrap: 1/", "/var/lib/mysql/grastate.dat")
+    start_galera(rig, galera)
+    assert galera.query("INSERT INTO shop.orders VALUES () RETURNING id", 60) == [str(MARGIN + 81)]

@@ -225,9 +225,11 @@ def tag_member() -> None:
     # The postmaster's start time when this member was last seen to have caught up with the leader. The initial value
     # is unequal to every start time, and to None.
     caught_up_start_time = object()
+    # Remembered for the times when the dcs does not answer.
+    are_margins_due = False
 
     def get_postgresql_status(self: Any, retry: bool = False) -> Any:
-        nonlocal caught_up_start_time
+        nonlocal caught_up_start_time, are_margins_due
         status, patroni = original_get_status(self, retry), self.server.patroni
         start_time, cluster = status.get("postmaster_start_time"), patroni.dcs.cluster
         is_streaming = status.get("replication_state") == "streaming"
@@ -236,7 +238,9 @@ def tag_member() -> None:
         is_corrupt = corrupt_marker.exists()
         is_readable = start_time == caught_up_start_time and not is_corrupt
         patroni.tags.update(readable=is_readable, corrupt=is_corrupt, failover_priority=1 if is_corrupt else 2)
-        if cluster and cluster.config and "margins_due" in cluster.config.data and "xlog" in status:
+        if cluster and cluster.config:
+            are_margins_due = "margins_due" in cluster.config.data
+        if are_margins_due and "xlog" in status:
             status["xlog"] = {"margins_due": True} | status["xlog"]
         return status
 
