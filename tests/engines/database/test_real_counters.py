@@ -44,6 +44,11 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
     folder = tmp_path_factory.mktemp("counters") / "rig"
     with running_rig(folder, build_design(cluster_file("database: {}")), PACKAGES) as made:
         made.run("install", "-d", "-m", "1777", "/dev/shm")
+        made.run("mkdir", "-p", "/run/mysqld")
+        for name, source in program_sources().items():
+            path = Path(f"{made.root}/program/{name}")
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(source)
         yield made
 
 
@@ -117,7 +122,7 @@ def start_galera(rig: Rig, session: Session) -> None:
     options = ("--wsrep-on=ON", "--wsrep-provider=/usr/lib/galera/libgalera_smm.so", "--binlog-format=ROW")
     options += ("--wsrep-cluster-address=gcomm://", "--wsrep-node-address=127.0.0.1", "--wsrep-new-cluster")
     options += ("--wsrep-mode=STRICT_REPLICATION", "--wsrep-auto-increment-control=OFF", "--skip-networking")
-    rig.start("galera", "mariadbd", "--user=root", "--socket=/tmp/galera", *options)
+    rig.start("galera", "mariadbd", "--user=root", *options)
 
     def is_ready() -> bool:
         with suppress(HostError):
@@ -131,7 +136,7 @@ def start_galera(rig: Rig, session: Session) -> None:
 def galera(rig: Rig, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session]:
     # The path of a socket must be short.
     link = Path(tmp_path_factory.mktemp("socket"), "galera")
-    link.symlink_to(rig.root / "tmp/galera")
+    link.symlink_to(rig.root / "run/mysqld/mysqld.sock")
     with closing(Session(str(link))) as session:
         start_galera(rig, session)
         yield session
@@ -178,6 +183,37 @@ def test_mariadb_advances_a_thousand_tables(galera: Session) -> None:
     assert [counter.used for counter in mariadb.read_counters(galera, "many")] == [MARGIN] * 1000
 
 
+PARTIAL_RESTORE = """
+import sys
+sys.path.insert(0, "/program")
+from holdfast.engines.database.mariadb.service import partial_restore as restore
+copy = restore.Path("/tmp/copy.sock")
+for table in ("dropped", "emptied"):
+    restore.advance_counters(copy, "partly", table)
+    restore.restore_table(copy, "partly", table)
+restore.advance_counters(copy, "gone", "")
+restore.restore_database(copy, "gone")
+"""
+
+
+def test_mariadb_restores_tables_and_databases_with_advanced_counters(rig: Rig, galera: Session) -> None:
+    rig.run("mariadb-install-db", "--user=mysql", "--datadir=/tmp/copy", "--skip-test-db")
+    options = ("--user=mysql", "--datadir=/tmp/copy", "--socket=/tmp/copy.sock", "--skip-networking")
+    rig.start("copy", "mariadbd", "--no-defaults", *options)
+    client, key = ("mariadb", "--socket=/tmp/copy.sock"), "(id int AUTO_INCREMENT PRIMARY KEY)"
+    assert holds_within(lambda: not rig.run(*client, check=False).returncode, 180, 0.5)
+    tables = ("partly.dropped", "partly.emptied", "gone.orders")
+    fill = "".join(f"CREATE TABLE {name} {key} SELECT seq id FROM gone.seq_1_to_80;" for name in tables)
+    rig.run(*client, stdin=f"CREATE DATABASE partly; CREATE DATABASE gone; {fill} CREATE SEQUENCE gone.up NOCACHE")
+    galera.query("CREATE DATABASE partly", 60)
+    galera.query(f"CREATE TABLE partly.emptied {key}", 60)
+    rig.run("python3", "-c", PARTIAL_RESTORE)
+    rig.stop("copy")
+    for name in tables:
+        assert galera.query(f"INSERT INTO {name} VALUES () RETURNING id", 60) == [str(MARGIN + 81)], name
+    assert galera.query("SELECT nextval(gone.up)", 60) == [str(MARGIN + 1)]
+
+
 FORCED_BOOTSTRAP = """
 import sys, types
 sys.path.insert(0, "/program")
@@ -194,11 +230,7 @@ def test_mariadb_skips_the_margin_after_a_crash_before_a_forced_bootstrap(rig: R
     )
     rig.stop("galera", signal.SIGKILL)
     galera.close()
-    for name, source in program_sources().items():
-        path = Path(f"{rig.root}/program/{name}")
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(source)
-    rig.run("sh", "-ec", "mkdir -p /run/mysqld; chown -R mysql /run/mysqld /var/lib/mysql")
+    rig.run("sh", "-ec", "chown -R mysql /run/mysqld /var/lib/mysql")
     rig.run("setpriv", "--reuid=mysql", "--regid=mysql", "--init-groups", "python3", "-c", FORCED_BOOTSTRAP)
     rig.run("sed", "-i", "s/safe_to_bootstrap: 0/safe_to_bootstrap: 1/", "/var/lib/mysql/grastate.dat")
     start_galera(rig, galera)

@@ -70,7 +70,7 @@ class RestoredApplications:
         replacement = tasks[len(preparation) :]
         # The restore of a single database has no id, and no undo.
         copy_name = name_copy(self.database, target.restore_id or f"part-{time.time():.0f}")
-        before = (*preparation, self._stop_step(), *self._keep_steps(copy_name))
+        before: tuple[OperationStep, ...] = (*preparation, self._stop_step(), *self._keep_steps(copy_name))
         return (*before, *replacement, self._empty_step(copy_name, target), *release_steps, self._start_step())
 
     def _stop_step(self) -> Action:
