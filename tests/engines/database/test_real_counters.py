@@ -191,6 +191,7 @@ copy = restore.Path("/tmp/copy.sock")
 for table in ("dropped", "emptied"):
     restore.advance_counters(copy, "partly", table)
     restore.restore_table(copy, "partly", table)
+    restore.run_sql(copy, "DROP TABLE partly.holdfast_loading")
 restore.advance_counters(copy, "gone", "")
 restore.restore_database(copy, "gone")
 """

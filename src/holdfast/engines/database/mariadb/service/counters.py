@@ -4,7 +4,7 @@ MariaDB does not record that a table was truncated, which restarts its counter. 
 also skips the margin.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
@@ -28,18 +28,15 @@ _SEQUENCE = "SELECT next_not_cached_value, increment, minimum_value, maximum_val
 
 
 @dataclass(frozen=True, slots=True)
-class ServerCounters:
-    """Counters that are named as in SQL: those of ``tables``, and ``sequences``."""
+class AlterableCounter(Counter):
+    """A counter that is named as in SQL. Followed by a number, ``statement`` makes that its next value."""
 
-    tables: tuple[Counter, ...]
-    sequences: tuple[Counter, ...] = ()
-
-    def __iter__(self) -> Iterator[Counter]:
-        """Yield all counters."""
-        yield from (*self.tables, *self.sequences)
+    statement: str = ""
 
 
-def read_counters(session: Session, database: str = "", table: str = "", *, is_live: bool = False) -> ServerCounters:
+def read_counters(
+    session: Session, database: str = "", table: str = "", *, is_live: bool = False
+) -> list[AlterableCounter]:
     """Return the counters of a table, of a database, or of all databases. Raises HostError.
 
     While applications can change the schema (``is_live``), sequences are left out. They must be read by name, so an
@@ -47,16 +44,17 @@ def read_counters(session: Session, database: str = "", table: str = "", *, is_l
     """
     condition = f"TABLE_SCHEMA = {quoted(database)}" if database else _NOT_SYSTEM
     highest_values = read_highest_values(session, condition)
-    tables, sequences = [], []
+    counters = []
     for schema, table_name, kind, next_value in session.rows(_TABLES.format(condition), DATA_TIMEOUT_S):
         name = identifier(schema, table_name)
         if table not in ("", table_name):
             continue
         if kind == "SEQUENCE" and not is_live:
-            sequences.append(read_sequence(session, name, highest_values.get(f"nextval({name})")))
+            counters.append(read_sequence(session, name, highest_values.get(f"nextval({name})")))
         elif kind != "SEQUENCE" and name in highest_values:
-            tables.append(Counter(name, max(int(next_value) - 1, 0), 1, highest_values[name]))
-    return ServerCounters(tuple(tables), tuple(sequences))
+            used, statement = max(int(next_value) - 1, 0), f"ALTER TABLE {name} AUTO_INCREMENT ="
+            counters.append(AlterableCounter(name, used, 1, highest_values[name], statement=statement))
+    return counters
 
 
 def read_highest_values(session: Session, condition: str) -> Mapping[str, int]:
@@ -81,7 +79,7 @@ def read_highest_values(session: Session, condition: str) -> Mapping[str, int]:
     return highest_values
 
 
-def read_sequence(session: Session, name: str, column_limit: int | None) -> Counter:
+def read_sequence(session: Session, name: str, column_limit: int | None) -> AlterableCounter:
     """Return a sequence, whose columns store values up to ``column_limit``. Raises HostError."""
     (row,) = session.rows(_SEQUENCE.format(name), DATA_TIMEOUT_S)
     next_value, increment, lowest, highest = map(int, row)
@@ -89,24 +87,24 @@ def read_sequence(session: Session, name: str, column_limit: int | None) -> Coun
         lowest, highest = max(lowest, -column_limit), min(highest, column_limit)
     # With an increment of 0, each member of the cluster takes its own values, counting up.
     step = increment or 1
-    return Counter(name, next_value - step, step, highest if step > 0 else lowest)
+    # Galera refuses the statement unless it repeats one of these clauses, of which every sequence there has one.
+    statement = f"ALTER SEQUENCE {name} {'NOCACHE' if increment else 'INCREMENT BY 0'} RESTART WITH"
+    return AlterableCounter(name, next_value - step, step, highest if step > 0 else lowest, statement=statement)
 
 
-def advance(session: Session, counters: ServerCounters, marks: Marks, margin_count: int = 1) -> list[Counter]:
+def advance(
+    session: Session, counters: Sequence[AlterableCounter], marks: Marks, margin_count: int = 1
+) -> list[Counter]:
     """Advance counters past the lost ids, and return them as they are then. Raises HostError."""
     for warning in describe_unreachable(counters, marks):
         print(warning)
     session.query("SET system_versioning_alter_history = KEEP")
-    advanced = []
-    for group, statement in (
-        (counters.tables, "ALTER TABLE {} AUTO_INCREMENT = {}"),
-        (counters.sequences, "ALTER SEQUENCE {} RESTART WITH {}"),
-    ):
-        for counter in group:
-            used = choose_used(counter, marks.get(counter.name), margin_count)
-            if used != counter.used:
-                run_unless_damaged(session, statement.format(counter.name, used + counter.step))
-            advanced.append(replace(counter, used=used))
+    advanced: list[Counter] = []
+    for counter in counters:
+        used = choose_used(counter, marks.get(counter.name), margin_count)
+        if used != counter.used:
+            run_unless_damaged(session, f"{counter.statement} {used + counter.step}")
+        advanced.append(replace(counter, used=used))
     return advanced
 
 

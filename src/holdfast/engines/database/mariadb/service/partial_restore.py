@@ -16,7 +16,7 @@ from holdfast.host.errors import HostError
 from .archive_progress import update_progress
 from .binlog_files import LOADING_TABLE
 from .convert import build_conversion_clauses, confined_user
-from .counters import ServerCounters, advance, read_counters
+from .counters import advance, read_counters
 from .facts import LARGE_PACKETS, SMALL_TRANSACTIONS, SOCKET, GaleraFacts, read_facts_as_root
 from .restored_copy import build_dump_command, run_sql, temporary_copy
 from .session import Session, identifier, quoted
@@ -59,11 +59,9 @@ def advance_counters(copy_socket: Path, database: str, table: str) -> None:
     with closing(Session(str(copy_socket))) as copy_session, closing(Session()) as live_session:
         restored = read_counters(copy_session, database, table)
         marks = merge_marks({}, restored)
-        live_tables = read_counters(live_session, database, table, is_live=True).tables if table else ()
-        behind = (
-            counter for counter in live_tables if counter.name in marks and marks[counter.name].used > counter.used
-        )
-        advance(live_session, ServerCounters(tuple(behind)), marks)
+        for counter in read_counters(live_session, database, table, is_live=True) if table else ():
+            if counter.name in marks and marks[counter.name].used > counter.used:
+                advance(live_session, [counter], marks)
         advance(copy_session, restored, {})
 
 
