@@ -1,7 +1,6 @@
 """Test whether an attacker with a server's keys could delete the off-site backups.
 
-A server writes a test file, the *canary*, beside the backups and tries to destroy it; see
-`host/canary.py`.
+A server writes a test file, the *canary*, beside the backups and tries to destroy it; see `host/canary.py`.
 """
 
 import asyncio
