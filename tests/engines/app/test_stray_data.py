@@ -59,6 +59,7 @@ def test_a_variable_that_leads_to_stray_data_is_refused(options, variable, scrat
         (PLAIN, "PROMETHEUS_MULTIPROC_DIR: /var/lib/app/m, UPLOAD_TMP_DIR: /tmp, DATA_DIR: /usr/share/x", ""),
         (PLAIN, "MEDIA_URL: /media/, DOCS: 'https://example.org/var/lib/app/x', B: /var/lib/application/x", ""),
         (f"{IMAGE}, volumes: {{/data: shared}}", "DATA_DIR: /data/x, CONFIG: /etc/wiki.ini", SHARING),
+        (f"{IMAGE}, hosts: [a], volumes: {{/app/data: local}}", "STORE: 'sqlite:///data/shop.db'", ""),
         (f"{IMAGE}, volumes: {{/data: temporary}}", "DATA_DIR: /data", ""),
         (f"{PHP}, files: [storage]", "SESSION_DRIVER: file", SHARING),
         (f"{PLAIN}, sticky: true", "SESSION_STORE: memory", ""),

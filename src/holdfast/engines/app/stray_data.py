@@ -26,6 +26,8 @@ _PATH = re.compile(r"(?:^|[\s=,;]|:(?!//[^/]))/+([\w.@+/-]*)")
 _DATA_VARIABLE = re.compile(
     r"(?i)(\w*_)?(ATTACHMENTS?|DATA|DATABASE|DB|MEDIA|SQLITE|STORAGE|UPLOADS?)_?(DIR|DIRECTORY|FOLDER|PATH|ROOT)"
 )
+# After exactly three slashes, many libraries read a path as relative.
+_SQLITE_URL = re.compile(r"sqlite[\w+]*:(?!///[^/])")
 # Each unit has these folders for itself, until it stops.
 _PRIVATE_FOLDERS = ("/tmp", "/var/tmp")  # noqa: S108
 
@@ -64,7 +66,7 @@ def find_data_paths(layer: Layer) -> dict[str, str]:
         if not (match := _PATH.search(text)):
             continue
         path = posixpath.normpath(f"/{match[1]}")
-        is_for_data = bool(_DATA_VARIABLE.fullmatch(variable)) or text.startswith("sqlite")
+        is_for_data = bool(_DATA_VARIABLE.fullmatch(variable)) or bool(_SQLITE_URL.match(text))
         if is_inside(path, (home, *options.kept_volumes)):
             is_data = is_for_data or (path != home and not is_disposable(path.removeprefix(home)))
         else:
