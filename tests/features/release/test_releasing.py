@@ -123,7 +123,9 @@ def test_a_restart_is_one_of_all_members_of_a_layer(settled: Desk) -> None:
         machine.restarted.clear()
     code, shown, _ = settled.holdfast("app", "restart", "-y")
     assert (code, "restart app" in shown) == (Exit.OK, True)
-    assert [machine.restarted for machine in settled.machines.values()] == [["app.service"]] * 3
+    assert [machine.restarted for machine in settled.machines.values()] == [
+        ["app.service", "app-stray-data.timer"]
+    ] * 3
     assert settled.holdfast("plan", "--exit-code")[0] == Exit.OK
     code, _, said = settled.holdfast("app", "restart", "--layer", "shop", "-y")
     assert (code, "has no layer shop" in said) == (Exit.USAGE, True)
