@@ -15,6 +15,7 @@ from holdfast.host.counters import LOGGED_AHEAD, MARGIN
 from holdfast.testing.lab.plan import gateway
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Till
 from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.sites import switch
 from tests.support.lab.storage import sftp_storage
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
@@ -200,7 +201,7 @@ class TestTwoSites:
         """Put a site in charge while its clients are trying to write; return the first ids that they get."""
         with ThreadPoolExecutor() as pool:
             clients = {till: pool.submit(register, shop, host, till) for till in TILLS}
-            said = shop.holdfast("site", "switch", site, "--lost", lost_site, "-y", timeout_s=COMMAND_S).stderr
+            said = switch(shop, site, "--lost", lost_site)
         assert "1,000,000" in said
         return {till: client.result() for till, client in clients.items()}
 
@@ -217,7 +218,7 @@ class TestTwoSites:
         shop.power("on", "a")
         shop.ready(400)
         before = {till: register(shop, "z", till)[0] for till in TILLS}
-        shop.holdfast("site", "switch", "north", "-y", timeout_s=COMMAND_S)
+        switch(shop, "north")
         for till in TILLS:
             assert before[till] < register(shop, "a", till)[0] < before[till] + 100
 
