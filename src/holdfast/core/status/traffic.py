@@ -45,9 +45,8 @@ async def fetch_traffic(design: Design, fleet: Fleet, sample_bytes: int) -> tupl
             collectors.setdefault(host, {})["checks"] = (host_state(documents={"results": CHECK_RESULTS}), TIMEOUT_S)
     answers, gaps = await run_collectors(fleet, collectors)
     logs = [answer["requests"] for answer in answers.values() if "counts" in answer.get("requests", ())]
-    results = (
-        records.load(CheckResults, answer["checks"]["results"]) for answer in answers.values() if "checks" in answer
-    )
+    documents = (answer.get("checks", {}).get("results", {}) for answer in answers.values())
+    results = (records.load(CheckResults, document) for document in documents)
     checks = max(results, key=lambda result: result.at_s, default=CheckResults())
     traffic = assess_logs(logs, len(logs) == len(calls), checks)
     # If requests have stopped, there may be no visitors, or the site may be unreachable. Connect to find out.

@@ -34,7 +34,7 @@ from holdfast.testing.drills.record import (
     worst,
 )
 from holdfast.testing.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
-from holdfast.testing.load.crowd import OVERWHELMED_SHARE, PATIENCE_S, Crowd
+from holdfast.testing.load.crowd import OVERWHELMED_SHARE, IN_TIME_S, Crowd
 
 # A cache may lose writes that were acknowledged within this time of the start of a fault. An isolated primary accepts
 # writes for at most 3 s: it tolerates 1 s of replication lag, rounds the lag to whole seconds, and checks it once a
@@ -254,7 +254,7 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple
 def judge_crowd(crowds: Sequence[Crowd]) -> Promise:
     """Check that the site did not collapse under the last crowd, by what it served of the smaller ones."""
     # The last answers of a short step come after its end, so the site is only known to be this fast.
-    best_per_s = max(each.served_per_s * each.duration_s / (each.duration_s + PATIENCE_S) for each in crowds)
+    best_per_s = max(each.served_per_s * each.duration_s / (each.duration_s + IN_TIME_S) for each in crowds)
     crowd = crowds[-1]
     target, measured = f"{CROWD_SERVED_SHARE * best_per_s:.0f} requests a second", crowd.describe()
     if crowd.served_per_s >= OVERWHELMED_SHARE * crowd.rate_per_s and not crowd.visitors.turned_away_count:

@@ -24,7 +24,7 @@ MAX_GENERATOR_SHARE = 0.35
 # All buyers have this computer's address, and the balancer prefers only a few requests of one address at a time.
 ORDERS_PER_S = 2.0
 # Only an answer within this time counts as served.
-PATIENCE_S = 3.0
+IN_TIME_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Crowd:
 
     @property
     def served_per_s(self) -> float:
-        """The requests a second that were answered within `PATIENCE_S`, including the orders."""
+        """The requests a second that were answered within `IN_TIME_S`, including the orders."""
         return sum(tally.timely_count for tally in (self.visitors, self.buyers) if tally) / self.duration_s
 
     def describe(self) -> str:
@@ -53,7 +53,7 @@ class Crowd:
         )
         return (
             f"of {self.rate_per_s:.0f} requests a second, {self.served_per_s:.0f} were served "
-            f"within {PATIENCE_S:g} s, {turned_away:.0f} were turned away, and {failed:.0f} failed"
+            f"within {IN_TIME_S:g} s, {turned_away:.0f} were turned away, and {failed:.0f} failed"
         )
 
 
@@ -73,10 +73,10 @@ async def send_crowd(
     """Read pages at a rate. Through ``buyers``, some of the requests are orders in the sample shop instead."""
     onset_s = ONSET_S if duration_s > 2 * ONSET_S else 0.0
     orders_per_s = min(ORDERS_PER_S, rate_per_s / 2) if buyers else 0.0
-    readers = Visitors(client, pages, PATIENCE_S, judge=judge)
+    readers = Visitors(client, pages, IN_TIME_S, judge=judge)
     runs = [readers.run_fixed_rate(rate_per_s - orders_per_s, duration_s, onset_s)]
     if buyers:
-        ordering = Visitors(buyers, pages, PATIENCE_S, order_every=1)
+        ordering = Visitors(buyers, pages, IN_TIME_S, order_every=1)
         runs.append(ordering.run_fixed_rate(orders_per_s, duration_s, onset_s))
     cpu_start_s = time.process_time()
     visitors, *orders = await asyncio.gather(*runs)

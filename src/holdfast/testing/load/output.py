@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.cli.page import BLANK, Line, as_page, make_line
 from holdfast.testing.load.bottleneck import GENERATOR_LIMIT
-from holdfast.testing.load.crowd import PATIENCE_S, Crowd
+from holdfast.testing.load.crowd import IN_TIME_S, Crowd
 from holdfast.testing.load.fixed_rate import Tally
 from holdfast.testing.load.measure import Capacity
 
@@ -59,7 +59,7 @@ def _crowd_lines(crowd: Crowd, capacity_per_s: float) -> Iterator[Line]:
     for reason, count in crowd.visitors.reasons.items():
         yield make_line(f"{count:,}: {reason}", indent=4, hang=2)
     if late_count := crowd.visitors.late_count:
-        yield make_line(f"{late_count:,} visitors waited longer than {PATIENCE_S:g} s for their page", indent=2)
+        yield make_line(f"{late_count:,} visitors waited longer than {IN_TIME_S:g} s for their page", indent=2)
     if buyers := crowd.buyers:
         placed = f"{buyers.timely_count + buyers.late_count:,} of {buyers.request_count:,} orders were placed"
         times = f"half within {buyers.median_s * 1000:.0f} ms, the slowest after {buyers.slowest_s:.1f} s"
