@@ -34,7 +34,7 @@ from holdfast.testing.drills.record import (
     worst,
 )
 from holdfast.testing.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
-from holdfast.testing.load.crowd import OVERWHELMED_SHARE, IN_TIME_S, Crowd
+from holdfast.testing.load.crowd import IN_TIME_S, OVERWHELMED_SHARE, Crowd
 
 # A cache may lose writes that were acknowledged within this time of the start of a fault. An isolated primary accepts
 # writes for at most 3 s: it tolerates 1 s of replication lag, rounds the lag to whole seconds, and checks it once a
