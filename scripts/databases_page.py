@@ -13,7 +13,7 @@ What each database engine guarantees, and what it cannot do. `holdfast check` an
 sentences from the same data. See also [which one to take](../explanation/which-database.md)."""
 REPLICATION = {
     "galera": "One server takes all writes, and a write is confirmed once the others have received it. Without a "
-    "majority of its servers, MariaDB neither reads nor writes.",
+    "majority of its servers, MariaDB neither reads nor writes. Without a second copy, writes fail.",
     "postgres": "One leader takes all writes, and electing a new one takes a majority. A write is confirmed once 2 "
     "servers have it on disk. Without a replica, writes wait.",
 }

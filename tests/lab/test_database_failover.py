@@ -377,6 +377,7 @@ def test_with_writers_all_every_application_writes_on_its_own_host(database: Dat
 def test_two_servers_and_an_arbitrator_survive_the_loss_of_any_one(database: Database, measured: Measured) -> None:
     cluster = database.cluster
     cluster.edit("engine: galera", "engine: galera, arbitrator: c")
+    cluster.edit("promises: {", "promises: {durability: availability, ")
     cluster.holdfast("apply", "-y", timeout_s=600)
     assert cluster.inside("c", "systemctl", "is-active", "mariadb", check=False) == "inactive\n"
     for dies in (database.leader(), "c"):

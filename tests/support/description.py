@@ -43,7 +43,7 @@ FILES = {
     "provider": file_of(edge="vip: 203.0.113.7, announce: {command: move, dry_run: look}"),
     "balancer": file_of(edge="trusted_proxies: [10.5.0.9]"),
     "galera": file_of(database="engine: galera", app=WITH_FILES, uploads="kind: files", backup=S3),
-    "arbitrator": file_of(database="engine: galera, arbitrator: c"),
+    "arbitrator": file_of(database="engine: galera, arbitrator: c", more="promises: {durability: availability}"),
     "local files": file_of(app=WITH_FILES),
     "long logs": file_of(logs="keep: 3650d"),
     "sites": file_of(

@@ -60,7 +60,7 @@ def member_a(folder: Path) -> facts.GaleraFacts:
 
 def server(component: str = "Primary", writer: str = "a") -> Scripted:
     variables = {"wsrep_cluster_status": component, "wsrep_ready": "ON", "wsrep_local_state": "4"}
-    return Scripted({"OBJECTAGG": [json.dumps(variables)], "SELECT name": [writer], "node_name": ["a", "b"]})
+    return Scripted({"OBJECTAGG": [json.dumps(variables)], "SELECT name": [writer], "node_name": ["1/a", "2/b"]})
 
 
 def context_on(host: str) -> Context:

@@ -23,7 +23,7 @@ from holdfast.engines.files.gluster.build import (
 from holdfast.engines.files.rsync.build import CACHED_MOUNT, CACHED_ROOT
 from holdfast.host.waiting import wait_until
 from holdfast.state import authority
-from tests.support.rig import SETUP, Rig, debian_root, make_values
+from tests.support.rig import SETUP, Rig, connect_networks, debian_root, make_values
 
 PACKAGES = ("attr", "glusterfs-server", "iproute2", "mount", "procps", "python3", "rsync", "socat")
 # The shell stays the first process, so that it reaps the daemons, and all of them end with it.
@@ -44,7 +44,7 @@ class Server(Rig):
 
     def __init__(self, pid: int, folder: Path, design: Design, host: str) -> None:
         super().__init__(pid, folder)
-        self.pid, self.design, self.host = pid, design, host
+        self.design, self.host = design, host
         own_processes = f"--pid=/proc/{pid}/ns/pid_for_children"
         self._chroot = (*self.enter, own_processes, "--mount", "chroot", f"{folder}/root")
 
@@ -112,23 +112,6 @@ class Server(Rig):
         wait_until("the mount", lambda: path in self.read("/proc/mounts"), WAIT_S)
 
 
-def _connect(servers: list[Server]) -> None:
-    """Join the servers' networks by a bridge in the first one."""
-
-    def configure(server: Server, *lines: str) -> None:
-        subprocess.run((*server.enter, "ip", "-batch", "-"), input="\n".join(lines), text=True, check=True)
-
-    first, *others = servers
-    configure(first, "link add name lan type bridge")
-    for server in others:
-        port = f"to-{server.host}"
-        cable = f"link add name {port} type veth peer name lan netns {server.pid}"
-        configure(first, cable, f"link set {port} master lan up")
-    for server in servers:
-        address = server.design.spec.host(server.host).address
-        configure(server, f"address add {address}/8 dev lan", "link set lan up")
-
-
 @contextmanager
 def running_servers(folder: Path, design: Design) -> Iterator[dict[str, Server]]:
     """Yield the hosts of a design by name, with `LAYER` mounted and the applications' folders made."""
@@ -147,7 +130,7 @@ def running_servers(folder: Path, design: Design) -> Iterator[dict[str, Server]]
             stack.enter_context(holder)
             assert holder.stdout
             assert holder.stdout.readline() == b"ready\n"
-        _connect(list(servers.values()))
+        connect_networks({design.spec.host(name).address: server for name, server in servers.items()})
         for server in servers.values():
             server.set_up(values)
             if Member(f"rsync-{LAYER}", server.host) in design.parts:

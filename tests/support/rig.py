@@ -75,6 +75,7 @@ class Rig:
     """``root`` is the chroot as this computer sees it; ``enter`` runs a program of this computer in its network."""
 
     def __init__(self, pid: int, folder: Path) -> None:
+        self.pid = pid
         self.root = Path(f"/proc/{pid}/root{folder}/root")
         self.enter = ("nsenter", f"--target={pid}", "--net")
         self._chroot = (*self.enter, "--mount", "chroot", f"{folder}/root")
@@ -146,6 +147,21 @@ class Rig:
         if process.poll() is None:
             os.killpg(process.pid, how)
         process.wait(120)
+
+
+def connect_networks(rigs_by_address: dict[str, Rig]) -> None:
+    """Join the networks of rigs by a bridge in the first one."""
+
+    def configure(rig: Rig, *lines: str) -> None:
+        subprocess.run((*rig.enter, "ip", "-batch", "-"), input="\n".join(lines), text=True, check=True)
+
+    first, *others = rigs_by_address.values()
+    configure(first, "link add name lan type bridge")
+    for number, rig in enumerate(others):
+        cable = f"link add name port{number} type veth peer name lan netns {rig.pid}"
+        configure(first, cable, f"link set port{number} master lan up")
+    for address, rig in rigs_by_address.items():
+        configure(rig, f"address add {address}/8 dev lan", "link set lan up")
 
 
 @contextmanager

@@ -253,7 +253,7 @@ class PromisesEntry(Section):
         description="What a commit waits for. `protection`: a replica, always; without one, writes stop. "
         "`availability`: a replica, as long as there is one. `performance`: the leader's disk only, so a failover "
         "may lose the last commits. If this key is not set, a database on one host waits for no replica, and one "
-        "without a spare replica is refused. `check` warns if an engine ignores this setting.",
+        "without a spare replica is refused. MariaDB treats `performance` as `availability`.",
     )
     site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="Targets for the loss of a site.")
 

@@ -1,12 +1,13 @@
 """What every database engine promises, tried for each. `lab/test_database_*.py` do the same on machines."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from holdfast.config.errors import SpecError
-from holdfast.config.options.promises import Durability
 from holdfast.config.spec import Spec
+from holdfast.config.validation.refusals import refuse_unsafe_applications
 from holdfast.core.contract.hooks.guarantees import Feature
 from holdfast.core.contract.outage import UNTIL_REPAIRED, Outage
 from holdfast.core.contract.probes import Reading, State, reading_of
@@ -14,12 +15,14 @@ from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.design.design import Design, make_design
 from holdfast.core.registry import registry
 from holdfast.features.check.failures import Failure, cost_of
+from tests.support.cluster_files import build_design, cluster_file
 from tests.support.databases import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
 
 pytestmark = pytest.mark.parametrize("engine", ENGINES)
 
 APP = "app: {source: shop, command: serve}"
 BACKUP = "backup: {}"
+TWO_COPIES = {"postgres": "hosts: [a, b]", "galera": "arbitrator: c"}
 
 
 def weak_spots(engine: str, given: Spec) -> list[str]:
@@ -58,14 +61,43 @@ def test_copies_that_one_failure_takes_are_a_weakness(engine: str) -> None:
     assert "all copies of the database are in zone x" in together
 
 
-@pytest.mark.parametrize("durability", [Durability.PERFORMANCE, Durability.PROTECTION])
-def test_a_durability_changes_the_servers_or_is_said_to_have_no_effect(engine: str, durability: Durability) -> None:
-    usual = parsed(engine, more="promises: {durability: availability}")
-    other = parsed(engine, more=f"promises: {{durability: {durability}}}")
-    one = make_design(usual).members_of(engine)[0]
-    ignored = make_design(usual).parts[one] == make_design(other).parts[one]
-    assert ignored == (Feature.DURABILITY_MODES in guarantees_of(engine).missing_features)
-    assert ignored == any(f"`durability: {durability}` has no effect" in each for each in weak_spots(engine, other))
+def test_a_commit_on_one_disk_needs_a_line_that_accepts_it(engine: str) -> None:
+    """`lab/test_database_durability.py` has what the servers do."""
+    lines = (f"promises: {{durability: {name}}}" for name in ("protection", "availability", "performance"))
+    default, strict, *lenient = (parsed(engine, more=more, layers=BACKUP) for more in ("", *lines))
+    one = make_design(default).members_of(engine)[0]
+    assert make_design(default).parts[one] == make_design(strict).parts[one]
+    assert not weak_spots(engine, strict)
+    for given in lenient:
+        assert make_design(given).parts[one] != make_design(strict).parts[one]
+        (warning,) = weak_spots(engine, given)
+        assert f"`durability: {given.promises.durability}`" in warning
+
+
+def test_with_two_copies_the_file_chooses_between_a_stop_and_one_disk(engine: str, tmp_path: Path) -> None:
+    def checked(more: str) -> Design:
+        file = tmp_path / "cluster.yaml"
+        file.write_text(cluster_file(f"database: {{engine: {engine}, {TWO_COPIES[engine]}}}", extra=more))
+        refuse_unsafe_applications(file, design := build_design(file.read_text()))
+        return design
+
+    with pytest.raises(
+        SpecError, match=r"no spare replica on a, b.*durability: protection.*durability: availability"
+    ):
+        checked("")
+    strict, lenient = (checked(f"promises: {{durability: {name}}}") for name in ("protection", "availability"))
+    assert outage(strict, engine, "b").seconds == UNTIL_REPAIRED
+    assert any("stops all writes" in each for each in weak_spots(engine, strict.spec))
+    assert outage(lenient, engine, "b").seconds < UNTIL_REPAIRED
+
+
+def test_only_a_database_that_shrinks_to_one_host_stops_requiring_a_second_copy(engine: str) -> None:
+    def command(hosts: str) -> tuple[str, ...]:
+        design = make_design(parsed(engine, hosts))
+        return registry()[engine].membership.prepare_to_shrink(design.context_of(engine))
+
+    assert command("a")
+    assert not command("abc")
 
 
 def test_one_dead_host_costs_the_guaranteed_time_and_no_data_and_two_stop_the_writes(engine: str) -> None:

@@ -164,6 +164,8 @@ def _member_settings(name: str, number: int, group_ports: Sequence[int]) -> str:
     folder = ROOT / "src/holdfast/engines/database/mariadb/golden/etc/mysql/mariadb.conf.d"
     lines = "".join(path.read_text() for path in sorted(folder.iterdir())).splitlines()
     omitted = ("ssl_", "require_secure", "init_file", "[sst]", "cpat", "encrypt", "tca", "tcert", "tkey", "user")
+    # No status service runs here.
+    omitted += ("read_only", "wsrep_notify_cmd")
     provider_options = (
         f"gmcast.listen_addr=tcp://127.0.0.1:{group_ports[number]};ist.recv_addr=127.0.0.1:{find_free_port()};"
         "evs.keepalive_period=PT0.5S;evs.suspect_timeout=PT3S;gcache.size=32M"

@@ -59,6 +59,7 @@ class Code(Enum):
     ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
 
     DATA_CORRUPT = "a member has found a damaged page in its copy of the data"
+    WRITES_REFUSED = "a database refuses writes until a second server has its current data"
     SETTINGS_DRIFT = "a database runs with a setting that was changed by hand"
     ACCOUNTS_DRIFT = "a database has a user or a privilege that Holdfast did not create"
     EXTENSION_MISSING = "a database uses an extension whose package a host lacks, so that host cannot read all data"
@@ -115,7 +116,7 @@ DATA_AT_RISK_CODES = frozenset(
 )
 
 # All warnings with which the status is not healthy.
-DEGRADING_CODES = DATA_AT_RISK_CODES | {Code.WORKERS_STALLED}
+DEGRADING_CODES = DATA_AT_RISK_CODES | {Code.WORKERS_STALLED, Code.WRITES_REFUSED}
 
 # One warning: its code, and a sentence for a person.
 CodedWarning = tuple[Code, str]

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from holdfast.common.finding import Finding
+from holdfast.common.finding import Finding, Severity
 from holdfast.config.options.promises import Durability
 from holdfast.config.spec import Layer, Problem, Spec
 from holdfast.core.contract.component import Rules
@@ -104,11 +104,31 @@ def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> It
     elif len(zones) == 1:
         zone = zones.pop()
         yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
-    explanation = engine_guarantees.missing_features.get(Feature.DURABILITY_MODES)
-    is_chosen = "promises.durability" not in spec.implied
-    if explanation is not None and is_chosen and spec.promises.durability is not Durability.AVAILABILITY:
-        message = f"`durability: {spec.promises.durability}` has no effect. {explanation}"
-        yield Finding(message.removesuffix("."), "promises", "remove it, or choose another engine")
+
+
+def ask_for_durability(layer: Layer, data_hosts: Iterable[str]) -> Problem:
+    """Return the problem of a layer that has no spare replica, in a file that chooses no durability."""
+    message = (
+        f"{layer.name} has no spare replica on {', '.join(data_hosts)}: "
+        "when a host dies, its commits must either wait or go on with fewer copies"
+    )
+    hint = (
+        "add a database host, or choose: `promises: {durability: protection}` waits, "
+        "and `promises: {durability: availability}` goes on"
+    )
+    return Problem(("layers", layer.name), message, hint, on_key=True)
+
+
+def find_lone_commit_weaknesses(
+    durability: Durability, data_hosts: Iterable[str], *, has_spare_replica: bool
+) -> Iterator[Finding]:
+    """Report a durability that stops writes when one host is lost, or that risks them without need."""
+    if durability is Durability.PROTECTION and not has_spare_replica:
+        message = "with `durability: protection` and no spare replica, losing any one database host stops all writes"
+        yield Finding(message, ", ".join(data_hosts), "add a database host, or set `durability: availability`")
+    if durability is Durability.AVAILABILITY and has_spare_replica:
+        message = "with `durability: availability`, a leader without replicas acknowledges commits on one disk"
+        yield Finding(message, "promises", "remove `durability`", Severity.LOW)
 
 
 def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:

@@ -8,7 +8,7 @@ from enum import Enum
 class Feature(Enum):
     """A capability that only some database engines have."""
 
-    DURABILITY_MODES = "`promises.durability` chooses what a commit waits for"
+    REPLICA_FLUSH = "a commit waits for the disk of a second server"
     ISOLATION = "a compromised application cannot reach the database of another one"
     ALL_WRITE = "every server can take writes"
     SESSION_DRAIN = "a switchover lets short transactions finish"

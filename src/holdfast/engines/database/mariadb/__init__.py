@@ -20,7 +20,7 @@ from holdfast.engines.database.mariadb.archive import (
     restore_part,
     start_due,
 )
-from holdfast.engines.database.mariadb.build import build, declare, rebuild, switchover
+from holdfast.engines.database.mariadb.build import build, declare, rebuild, stop_requiring_second_copy, switchover
 from holdfast.engines.database.mariadb.faults import MILESTONES, faults
 from holdfast.engines.database.mariadb.guarantees import guarantees
 from holdfast.engines.database.mariadb.migrations import migration_stall
@@ -29,7 +29,15 @@ from holdfast.engines.database.mariadb.probes import explain_irreplaceable, insp
 from holdfast.engines.database.mariadb.readings import find_split_brains
 from holdfast.engines.database.mariadb.recovery import has_database, restore, search, survive
 from holdfast.engines.database.mariadb.sites import forget_sites
-from holdfast.engines.database.mariadb.spec import GaleraOptions, check, check_sites, outage, weaknesses
+from holdfast.engines.database.mariadb.spec import (
+    GaleraOptions,
+    check,
+    check_sites,
+    new_defaults,
+    outage,
+    refusals,
+    weaknesses,
+)
 from holdfast.engines.database.mariadb.symptoms import SYMPTOMS
 from holdfast.engines.database.rules import database_rules
 
@@ -50,6 +58,7 @@ component = Component(
         data_folders=lambda context: (own_names(context).data,),
         replicated=True,
         rebuild=rebuild,
+        prepare_to_shrink=stop_requiring_second_copy,
         survive=survive,
         forget_sites=forget_sites,
     ),
@@ -58,7 +67,9 @@ component = Component(
         Rules(
             check=check,
             check_references=check_sites,
+            refusals=refusals,
             weaknesses=weaknesses,
+            new_defaults=new_defaults,
             outage=outage,
             dropped_on_survivor=("arbitrator",),
         ),

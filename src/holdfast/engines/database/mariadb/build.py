@@ -50,7 +50,7 @@ from holdfast.engines.database.mariadb.offers import build_sql_terms
 from holdfast.engines.database.mariadb.service.layer_names import TOOL, GaleraNames
 from holdfast.engines.database.mariadb.settings import copy_options, split_parameters
 from holdfast.engines.database.mariadb.sites import site_gtid_domain, site_parts, site_report_path
-from holdfast.engines.database.mariadb.spec import GaleraOptions, is_arbitrator
+from holdfast.engines.database.mariadb.spec import GaleraOptions, is_arbitrator, needs_second_copy
 
 
 def _render(context: Context, template: str, **values: object) -> str:
@@ -143,6 +143,7 @@ def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, .
         *certificate_parts(names, context.host.name, unit, Effect.RELOAD),
         *tool_parts,
         *_wrapper_script_parts(context),
+        *_durability_parts(context),
         File.private(names.accounts_file, json.dumps(passwords) + "\n", names.user),
         File(names.init_file, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
         File(names.settings_file, _render_settings(context, startup_parameters), unit=unit, effect=Effect.RESTART),
@@ -203,6 +204,22 @@ def _wrapper_script_parts(context: Context) -> Iterable[Part]:
     yield File(f"{names.sst_wrappers}/mariadb-backup", _render(context, "mariadb-backup.sh.j2", **values), mode=0o755)
     yield File(f"{names.sst_wrappers}/environment", _render(context, "sst-environment.sh.j2", **values))
     yield File(names.log_filter, _render(context, "log-filter.sh.j2", **values), mode=0o755)
+
+
+def _durability_parts(context: Context) -> Iterable[Part]:
+    """Yield the files of `service/second_copy.py`."""
+    names = own_names(context)
+    if needs_second_copy(context.spec, context.layer):
+        yield File(names.durability_file, "protection\n")
+    else:
+        # Early, because the same apply may leave the writer alone, as when a member becomes the arbitrator.
+        yield File(names.durability_file, "availability\n", early=True)
+    yield File(names.notify_script, _render(context, "notify.sh.j2"), mode=0o755)
+
+
+def stop_requiring_second_copy(context: Context) -> tuple[str, ...]:
+    """Return the command that lets commits go on when the last other member leaves; () if they must not."""
+    return () if needs_second_copy(context.spec, context.layer) else ("rm", "-f", own_names(context).durability_file)
 
 
 def account_names(context: Context) -> tuple[str, ...]:

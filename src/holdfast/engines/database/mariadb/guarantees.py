@@ -2,11 +2,11 @@
 
 from holdfast.config.spec import Layer, Spec
 from holdfast.core.contract.hooks.guarantees import Feature, Guarantees
-from holdfast.engines.database.mariadb.spec import FAILOVER_S, GaleraOptions
+from holdfast.engines.database.mariadb.spec import FAILOVER_S, data_hosts
 
 LIMITATIONS = {
-    Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
-    "it. The last server with data continues alone if the others were shut down, or if it has an arbitrator's vote.",
+    Feature.REPLICA_FLUSH: "MariaDB confirms a write when one server has it on disk and the others have received it. "
+    "They write it to their disks a moment later.",
     Feature.ISOLATION: "Whoever takes over one application can become MariaDB's superuser, and read and change the "
     "databases of all applications, because Galera runs some replicated statements without checking privileges.",
     Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
@@ -24,6 +24,4 @@ LIMITATIONS = {
 
 def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
     """Return the layer's guarantees: its data hosts, its failover time, and its limitations."""
-    options = GaleraOptions.of(layer)
-    data_hosts = tuple(host for host in layer.hosts if host != options.arbitrator)
-    return Guarantees("MariaDB", data_hosts, FAILOVER_S, LIMITATIONS)
+    return Guarantees("MariaDB", data_hosts(layer), FAILOVER_S, LIMITATIONS)

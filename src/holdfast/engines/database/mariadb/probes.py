@@ -67,7 +67,7 @@ def inspections(context: Context) -> tuple[Inspection, ...]:
         "inspection.sql.j2",
         # The server may reformat values other than numbers and keywords, so such values cannot be compared.
         expected={name: value if value.isalnum() else "" for name, value in dynamic_parameters.items()},
-        has_sites=bool(context.spec.sites),
+        manages_read_only=bool(context.spec.sites) or len(context.peers) > 1,
         keys_query=KEYS_QUERY,
     )
     read = call_of(

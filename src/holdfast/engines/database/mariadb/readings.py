@@ -14,6 +14,10 @@ from holdfast.engines.backup import status
 SERVING_ROLES = ("writer", "replica")
 # Values of `wsrep_local_state`. A donor is sending a state transfer, and a synced member has all changes.
 _DONOR, _SYNCED = 2, 4
+_WRITES_REFUSED = (
+    "refuses writes, because no other member has the current data. They resume as soon as one is synced: start "
+    "another member, or wait for its copy. To write on one disk, set `promises: {durability: availability}` and apply"
+)
 
 
 def read_member(
@@ -33,6 +37,9 @@ def read_member(
     state = parse_json_object(answer.get("body", ""))
     reading = _read_phase_and_role(answer, state, force_command, convert_command)
     reading = _add_corruption_and_drift(reading, state, rebuild_command, is_alone)
+    if state.get("is_alone"):
+        # Only a warning, because health gates must not block the changes that bring a second member.
+        reading = replace(reading, warnings={Code.WRITES_REFUSED: _WRITES_REFUSED, **reading.warnings})
     # `recovery.py` uses the following facts to track a restore.
     facts = dict(reading.facts)
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:

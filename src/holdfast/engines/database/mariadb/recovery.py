@@ -21,6 +21,7 @@ from holdfast.core.contract.member import Member
 from holdfast.core.contract.probes import Output, Reading
 from holdfast.core.contract.task import Task
 from holdfast.core.contract.thresholds import DATA_TIMEOUT_S
+from holdfast.core.contract.warnings import Code
 from holdfast.engines.database.mariadb.names import own_names
 from holdfast.engines.database.mariadb.spec import is_arbitrator
 from holdfast.engines.database.rules import choose_first_restore_host
@@ -151,9 +152,10 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         if _read_phase(readings[restorer.member], job) != DONE:
             return [restorer.member]
-        # Do not wait for a member that is receiving a state transfer, which may take hours.
-        members = (context.member for context in contexts)
-        return [member for member in members if not readings[member].role and not readings[member].is_full_copy]
+        # A state transfer may take hours, so wait for it only while no writes are possible without it.
+        waits_for_copy = Code.WRITES_REFUSED in readings[restorer.member].warnings
+        absent = [context.member for context in contexts if not readings[context.member].role]
+        return [member for member in absent if waits_for_copy or not readings[member].is_full_copy]
 
     return Task(
         restorer.member,

@@ -8,12 +8,15 @@ from pydantic import Field, PlainValidator
 from holdfast.common.finding import Finding
 from holdfast.config.fields import size_schema, size_validator
 from holdfast.config.first_layers import FirstLayerOptions, distinguishing_name
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.parameters import ParameterProblem, Scalar
+from holdfast.config.options.promises import Durability
 from holdfast.config.spec import Layer, Problem, Spec
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.engines.database.mariadb.parameter_risks import parameter_risks
 from holdfast.engines.database.mariadb.parameters import normalize_name, validate_parameter
+from holdfast.engines.database.rules import ask_for_durability, find_lone_commit_weaknesses
 
 # Time from the loss of the writer's host until the next writer accepts writes.
 FAILOVER_S = 8.0
@@ -81,6 +84,34 @@ def is_arbitrator(context: Context) -> bool:
     return context.host.name == GaleraOptions.of(context.layer).arbitrator
 
 
+def data_hosts(layer: Layer) -> tuple[str, ...]:
+    """Return the hosts that keep the data: all except the arbitrator."""
+    return tuple(host for host in layer.hosts if host != GaleraOptions.of(layer).arbitrator)
+
+
+def needs_second_copy(spec: Spec, layer: Layer) -> bool:
+    """Return whether a member refuses writes while it is the only one with current data.
+
+    With two data hosts the file has to choose (`refusals`). Until it does, emergency commands keep writes going.
+    """
+    min_host_count = 3 if "promises.durability" in spec.implied else 2
+    return spec.promises.durability is Durability.PROTECTION and len(data_hosts(layer)) >= min_host_count
+
+
+def refusals(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse a default durability that would either stop writes at every reboot, or risk them."""
+    if "promises.durability" in spec.implied and len(hosts := data_hosts(layer)) == 2:
+        yield ask_for_durability(layer, hosts)
+
+
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the durability, which MariaDB ignored before version 2.1."""
+    if needs_second_copy(spec, layer):
+        effect = "while no other member has the current data, writes are refused instead of going on with one copy"
+        change = f"{layer.name} commits only on two servers"
+        yield NewDefault(change, effect, "promises.durability: availability", since=(2, 1))
+
+
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Reject a layer of two hosts (neither has a majority alone), a misplaced arbitrator, and invalid parameters."""
     host_count, path = len(layer.hosts), ("layers", layer.name)
@@ -123,9 +154,18 @@ def _check_parameters(layer: Layer) -> Iterator[Problem]:
             yield Problem(("layers", layer.name, "parameters", name), problem.message, problem.hint, problem.on_key)
 
 
-def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Report harmful parameters, and a buffer pool that is too small."""
-    options = GaleraOptions.of(layer)
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Report a risky durability, harmful parameters, and a buffer pool that is too small."""
+    options, hosts = GaleraOptions.of(layer), data_hosts(layer)
+    durability, is_chosen = spec.promises.durability, "promises.durability" not in spec.implied
+    if is_chosen and durability is Durability.PERFORMANCE and len(hosts) > 1:
+        message = "`durability: performance` makes MariaDB no faster, and lets its last member commit on one disk"
+        yield Finding(message, "promises", "remove `durability`, or write `availability`")
+    elif is_chosen and durability is Durability.PROTECTION and len(hosts) == 1:
+        message = "`durability: protection` has no effect on MariaDB with one host: it commits on one disk"
+        yield Finding(message, "promises", "give the database three hosts, or remove `durability`")
+    elif is_chosen:
+        yield from find_lone_commit_weaknesses(durability, hosts, has_spare_replica=len(hosts) > 2)
     yield from parameter_risks(layer, options.parameters, options.writers == "all")
     if max(map(options.memory_bytes, layer.hosts)) < 32 * 2**20:
         message = (
@@ -140,4 +180,7 @@ def outage(context: Context, loss: Loss) -> Outage:
         return NO_OUTAGE
     if 2 * len(loss.surviving_hosts) <= len(context.peers):
         return Outage(UNTIL_REPAIRED, "the database has no quorum", impact=Impact.DATABASE)
+    surviving_copies = set(data_hosts(context.layer)).intersection(loss.surviving_hosts)
+    if needs_second_copy(context.spec, context.layer) and len(surviving_copies) < 2:
+        return Outage(UNTIL_REPAIRED, "writes are refused without a second copy", impact=Impact.DATABASE)
     return Outage(FAILOVER_S, "the database fails over", impact=Impact.DATABASE)

@@ -8,7 +8,7 @@ from typing import Literal, Self
 from pydantic import Field
 
 from holdfast.common.debian import Debian
-from holdfast.common.finding import Finding, Severity
+from holdfast.common.finding import Finding
 from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.parameters import ParameterProblem, Scalar
 from holdfast.config.options.promises import Durability
@@ -29,6 +29,7 @@ from holdfast.engines.database.postgres.parameters import (
     parameter_risks,
 )
 from holdfast.engines.database.postgres.versions import VERSIONS
+from holdfast.engines.database.rules import ask_for_durability, find_lone_commit_weaknesses
 
 # The time from the death of the leader's host to the next leader's first commit, when the failover waits for the
 # lease to expire. It is 22 to 26 s with the timings of defaults.py.
@@ -174,15 +175,7 @@ def _check_durability(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if durability_of(spec, layer) is not Durability.PROTECTION or _has_spare_replica(layer):
         return
     if "promises.durability" in spec.implied:
-        message = (
-            f"{layer.name} has no spare replica on {', '.join(layer.hosts)}: "
-            "when a host dies, its commits must either wait or go on with fewer copies"
-        )
-        hint = (
-            "add a database host, or choose: `promises: {durability: protection}` waits, "
-            "and `promises: {durability: availability}` goes on"
-        )
-        yield Problem(("layers", layer.name), message, hint, on_key=True)
+        yield ask_for_durability(layer, layer.hosts)
     elif spec.site and len(layer.hosts) <= 1:
         message = f"site {spec.site.name} could never write: its commits would wait for a replica, but it has none"
         yield Problem(("promises", "durability"), message, "give it three hosts, or remove `durability`")
@@ -330,10 +323,6 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         if math.isfinite(promises.rpo_s):
             message += f", and nothing keeps that loss within the `rpo` of {promises.rpo_s:g} s"
         yield Finding(message, "promises", "remove `durability`")
-    if durability_of(spec, layer) is Durability.PROTECTION and not _has_spare_replica(layer):
-        message = "with `durability: protection` and no spare replica, losing any one database host stops all writes"
-        yield Finding(message, ", ".join(layer.hosts), "add a database host, or set `durability: availability`")
-    if promises.durability is Durability.AVAILABILITY and _has_spare_replica(layer):
-        message = "with `durability: availability`, a leader without replicas acknowledges commits on one disk"
-        yield Finding(message, "promises", "remove `durability`", Severity.LOW)
+    durability = durability_of(spec, layer)
+    yield from find_lone_commit_weaknesses(durability, layer.hosts, has_spare_replica=_has_spare_replica(layer))
     yield from parameter_risks(layer, options.parameters, options.extensions, options.version)

@@ -64,8 +64,8 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
     """
     options = _DEFAULTS | read_options(facts.parameters_file)
     expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
-    if facts.site_report_file:
-        # With two sites, `site.py` switches read_only on and off.
+    if options["read_only"] == "ON":
+        # Such a server only starts read-only. `second_copy.py` and `site.py` switch that on and off.
         del expected["read_only"]
     if "expire_logs_days" in options:
         # expire_logs_days and binlog_expire_logs_seconds control the same setting, and the user's value wins.

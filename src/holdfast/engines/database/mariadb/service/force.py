@@ -16,6 +16,7 @@ from .decision import READY, RUNS, ignore_obsolete_data
 from .facts import FORCED_BOOTSTRAP_FILE, ForcedBootstrap, GaleraFacts, read_facts, read_membership_record
 from .guard import kill_server, server_pid
 from .peers import fetch_state, fetch_states
+from .second_copy import needs_partner
 from .state import NO_QUORUM, MemberState
 
 RESTART_TIMEOUT_S = 600.0
@@ -54,6 +55,8 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     records.write(FORCED_BOOTSTRAP_FILE, ForcedBootstrap(frozenset(silent_hosts)))
     time.sleep(2)
     print("the remaining member with the newest data will now bootstrap the cluster.")
+    if len(member_states) == 1 and needs_partner(facts):
+        print("It refuses writes until a second member is synced, unless you apply `durability: availability`.")
     print(
         f"Start {', '.join(silent_hosts)} only while that cluster is running. "
         "Otherwise the old data could come back into use."

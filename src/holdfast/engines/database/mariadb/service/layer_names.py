@@ -42,10 +42,13 @@ class GaleraNames:
         self.arbitrator_file = f"{self.configuration}/garbd.cnf"
         self.tls = f"{self.configuration}/tls"
         self.facts_file = f"/etc/holdfast/galera{suffix}.json"
+        # The running programs read this file again and again, so a new durability restarts nothing.
+        self.durability_file = f"/etc/holdfast/galera{suffix}.durability"
         self.tmpfiles_name = f"mariadb{suffix}.conf"
         # Our wrappers for the programs of a full state transfer (SST). The server searches this folder first.
         self.sst_wrappers = f"{LIBRARY}/galera-sst{suffix}"
         self.log_filter = f"{LIBRARY}/galera-log-filter{suffix}"
+        self.notify_script = f"{LIBRARY}/galera-notify{suffix}"
 
         self.data = f"/var/lib/{self.user}"
         # The status service's folder below /var/lib.
@@ -65,6 +68,9 @@ class GaleraNames:
         # When no member has data, the bootstrapping member creates this file to ask `seed.py` for the backups.
         self.seed_wanted = f"{self.runtime}/seed"
         self.vote_file = f"/run/{self.arbitrator_runtime_name}/vote.json"
+        self.status_runtime_name = f"galera-status{suffix}"
+        # The other members that have the current data (`second_copy.py`).
+        self.partners_file = f"/run/{self.status_runtime_name}/partners"
 
     def secret(self, account: str) -> str:
         """Return the name of the secret that holds an account's password."""

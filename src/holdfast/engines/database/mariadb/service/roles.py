@@ -7,6 +7,7 @@ partitioned member can neither change the row nor serve. So serving members neve
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from .decision import RUNS
 from .state import MemberState
 
 WRITER, REPLICA = "writer", "replica"
@@ -23,6 +24,7 @@ class ServerStatus:
     - ``writer``: the name of the cluster's writer; "" for none.
     - ``receive_queue_length``: how many write-sets it has yet to apply.
     - ``stands_aside``: it lags, so it takes no clients and no longer pauses the others by flow control (`stuck.py`).
+    - ``nodes``: the node UUID and the name of each of the ``members``.
     """
 
     is_primary: bool
@@ -36,6 +38,8 @@ class ServerStatus:
     requests_flow_control: bool = False
     receive_queue_length: int = 0
     stands_aside: bool = False
+    rejects_queries: bool = False
+    nodes: tuple[tuple[str, str], ...] = ()
 
     @property
     def serves(self) -> bool:
@@ -44,12 +48,13 @@ class ServerStatus:
 
 
 def parse_server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
-    """Parse the status variables of a server. ``members`` are the members of its cluster."""
+    """Parse the status variables of a server. ``members`` has ``UUID/NAME`` for each member of its cluster."""
+    nodes = tuple((node_id, name) for node_id, _, name in (member.rpartition("/") for member in members))
     return ServerStatus(
         is_primary=status.get("wsrep_cluster_status") == "Primary",
         is_ready=status.get("wsrep_ready") == "ON",
         wsrep_state=int(status.get("wsrep_local_state", 0)),
-        members=tuple(sorted(members)),
+        members=tuple(sorted(name for _, name in nodes)),
         cluster=status.get("wsrep_cluster_state_uuid", ""),
         position=int(status.get("wsrep_last_committed", -1)),
         writer=writer,
@@ -57,6 +62,8 @@ def parse_server_status(status: Mapping[str, str], members: Sequence[str], write
         requests_flow_control=status.get("wsrep_flow_control_requested") in ("true", "ON"),
         receive_queue_length=int(status.get("wsrep_local_recv_queue", 0)),
         stands_aside=status.get("stands_aside") == "ON",
+        rejects_queries=status.get("reject_queries", "NONE") != "NONE",
+        nodes=nodes,
     )
 
 
@@ -75,6 +82,13 @@ def has_current_binlog(state: MemberState) -> bool:
     This is also true for a lagging member that stands aside (`stuck.py`): it has no role, but is still synced.
     """
     return bool(state.role) or state.wsrep_state == SYNCED
+
+
+def is_in_step(other: MemberState, host: str, cluster: str) -> bool:
+    """Return whether another member has the data of ``cluster``, and receives the commits of ``host``."""
+    # A member takes a new peer for an arbitrator until its own settings name that peer.
+    is_together = other.cluster == cluster and host in (*other.members, *other.arbitrators)
+    return is_together and other.phase == RUNS and other.wsrep_state in (DONOR, SYNCED)
 
 
 def choose_archiver(members: Sequence[str], writer: str, corrupt_members: Collection[str] = ()) -> str:

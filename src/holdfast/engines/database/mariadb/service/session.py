@@ -212,6 +212,11 @@ def change_writer(session: Session, old_writer: str, new_writer: str) -> None:
     session.query(update, timeout_s=10.0)
 
 
+def is_writable(session: Session) -> bool:
+    """Return whether clients may write."""
+    return session.query("SELECT @@read_only + 0") == ["0"]
+
+
 def list_client_sessions(session: Session) -> dict[str, bool]:
     """Return the id of each client's session, and whether it is in a statement or a transaction."""
     return {session_id: busy != "0" for session_id, busy in map(str.split, session.query(_SESSIONS))}

@@ -27,7 +27,8 @@ from .counters import advance_all
 from .datadir import move_to_quarantine
 from .facts import COPIES, TAKEOVER_FILE, GaleraFacts, read_facts
 from .replication import TIMEOUT_S, ReplicationSource, disconnect, read_last_logged_number, read_link
-from .session import MISSING_OBJECT_ERRORS, Session, SqlError, kill_session, list_client_sessions, quoted
+from .second_copy import lacks_partner
+from .session import MISSING_OBJECT_ERRORS, Session, SqlError, is_writable, kill_session, list_client_sessions, quoted
 from .standby import Heartbeat, Lineage, Step, count_margins, leading_step, may_write, standby_step
 
 POLL_S, HEARTBEAT_INTERVAL_S, RETRY_S = 0.25, 1.0, 2.0
@@ -225,11 +226,6 @@ def copy_other_site(member: SiteMember, host: str, writer_report: Report) -> Non
     fetched_dump.file.unlink()
 
 
-def is_writable(session: Session) -> bool:
-    """Return whether clients may write."""
-    return session.query("SELECT @@read_only + 0") == ["0"]
-
-
 def set_writable(session: Session, writable: bool) -> None:
     """Allow or refuse writes of clients. The server first waits for commits that are under way."""
     if is_writable(session) != writable:
@@ -265,7 +261,9 @@ def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
 def reconcile(member: SiteMember) -> Report:
     """Take one step, and return this member's report. Raises one of `RECONCILE_ERRORS`."""
     session, view = member.session, sites.read_view()
-    if view.term.site != member.site and is_writable(session):
+    # A member without a partner is read-only already, but has clients.
+    last_report = sites.read_fresh_report(member.layer)
+    if view.term.site != member.site and (is_writable(session) or (last_report and last_report.accepts_writes)):
         demote(session)
     writer, cluster_uuid, active_hosts = read_membership(session)
     if writer != member.facts.host:
@@ -276,7 +274,10 @@ def reconcile(member: SiteMember) -> Report:
         stand_by(member, view, set(member.local_hosts).intersection(active_hosts))
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     accepts_writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
-    set_writable(session, accepts_writes)
+    if not accepts_writes:
+        set_writable(session, False)
+    elif not is_writable(session) and not lacks_partner(member.facts):
+        set_writable(session, True)
     is_own_heartbeat = heartbeat.site == member.site
     is_following = bool(
         lineage.source_history and not is_own_heartbeat and (writer != member.facts.host or read_link(session).runs)

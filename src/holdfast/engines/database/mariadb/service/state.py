@@ -163,7 +163,10 @@ class MemberState:
     members: tuple[str, ...] = ()
     arbitrators: tuple[str, ...] = ()
     writer: str = ""
+    # Whether it is read-only for another reason than ``is_alone``, as at a standby site.
     read_only: bool = False
+    # Whether it refuses writes, because no other member has the current data (`second_copy.py`).
+    is_alone: bool = False
     # Why the others must not rely on this member (`guard.py`).
     trouble: str = ""
     # A description of a change that the member has been applying for a long time, or "" (`survey.py`).

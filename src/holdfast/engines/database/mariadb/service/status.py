@@ -18,7 +18,7 @@ from dataclasses import replace
 from functools import partial
 from http.server import BaseHTTPRequestHandler
 
-from holdfast.host import peers, records
+from holdfast.host import peers, records, sites
 from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
@@ -44,6 +44,7 @@ from .metrics import METRICS_QUERY, render_metrics
 from .peers import fetch_states
 from .restore_journal import ARCHIVED_BINLOG_FILE, read_ended_histories, read_last_restore
 from .roles import WRITER, ServerStatus, healthy_replicas, is_left_out, parse_server_status, role_of, should_claim
+from .second_copy import SecondCopyGuard
 from .session import MISSING_OBJECT_ERRORS, NotRunningError, Session, SqlError, change_writer, quoted
 from .state import DAMAGED, NO_QUORUM, MemberState, Restore, dump_without_none
 from .survey import ServerSurvey
@@ -75,12 +76,12 @@ _VARIABLES = (
 )
 _VARIABLE_NAMES = ", ".join(map(quoted, _VARIABLES))
 _STATUS_QUERY = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
-    '$.read_only', IF(@@read_only, 'ON', 'OFF'),
+    '$.read_only', IF(@@read_only, 'ON', 'OFF'), '$.reject_queries', @@wsrep_reject_queries,
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_VARIABLE_NAMES})"""  # noqa: S608
 # The members are read from this table, and not from the variable wsrep_incoming_addresses. When two members join at
 # the same time, that variable on one of them may never list the other.
-_MEMBERS_QUERY = "SELECT node_name FROM mysql.wsrep_cluster_members"
+_MEMBERS_QUERY = "SELECT CONCAT(node_uuid, '/', node_name) FROM mysql.wsrep_cluster_members"
 _CREATE_WRITER_TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
     "CREATE TABLE IF NOT EXISTS holdfast.writer (id TINYINT PRIMARY KEY, name VARCHAR(255) NOT NULL) ENGINE=InnoDB",
@@ -94,6 +95,7 @@ class MemberMonitor:
     def __init__(self, facts: GaleraFacts, session: Session) -> None:
         self.facts, self.guard, self.survey = facts, StuckServerGuard(facts), ServerSurvey(facts.parameters_file)
         self._session, self.drift = session, DriftCheck(facts)
+        self._second_copy = SecondCopyGuard(facts, session)
         self._server: ServerStatus | None = None
         self._status_at_s = self._recorded_at_s = self._metrics_at_s = 0.0
         self._metrics: list[str] = []
@@ -114,8 +116,11 @@ class MemberMonitor:
         if view := load_last_view():
             _, view_id, _ = view
         try:
-            self._server = server = self._query_status()
+            server = self._query_status()
             self.guard.record_status(server)
+            # Before the routers learn of this status, so that they send no writes that would be refused needlessly.
+            self._second_copy.reconcile(server)
+            self._server = server = replace(server, read_only=server.read_only and not self._is_meant_to_write())
             self._status_at_s = time.monotonic()
             if should_claim(server):
                 self._claim_writer_role(server)
@@ -128,6 +133,8 @@ class MemberMonitor:
             self._server, self._metrics, self._left_out_checks = None, [], 0
             if not isinstance(error, TimedOutError):
                 self.guard.record_status(None)
+            if isinstance(error, NotRunningError):
+                self._second_copy.forget_partners()
             self._watch_joiner()
             return
         if server.serves:
@@ -136,6 +143,18 @@ class MemberMonitor:
         elif not server.is_primary and time.monotonic() - self._quorum_wait_started_s > QUORUM_WAIT_S:
             self._quorum_wait_started_s = time.monotonic()
             self._kill_if_unable_to_rejoin()
+
+    def _is_meant_to_write(self) -> bool:
+        """Return whether only the lack of a second copy can make this member read-only.
+
+        Such a member keeps its role, so that reads and backups go on.
+        """
+        if not self.facts.site_report_file:
+            return bool(self.facts.other_members)
+        report = sites.read_fresh_report(self.facts.layer)
+        with suppress(HostError):
+            return report is not None and report.accepts_writes and sites.read_view().in_charge
+        return False
 
     def _read_variables(self) -> dict[str, str]:
         """Return the status variables. Raises HostError.
@@ -261,7 +280,7 @@ class MemberMonitor:
         return role_of(self.facts.host, server) if server and is_fresh else ""
 
     def is_read_only(self) -> bool:
-        """Return whether this member refuses writes, as all members of a standby site do."""
+        """Return whether this member is not meant to take writes, like all members of a standby site."""
         server = self._server
         return not server or server.read_only
 
@@ -272,7 +291,8 @@ class MemberMonitor:
     def metrics(self) -> str:
         """Return this member's metrics page."""
         role = self.role()
-        return render_metrics(self._metrics, serves=bool(role), writes=role == WRITER)
+        writes = role == WRITER and not self._second_copy.is_alone
+        return render_metrics(self._metrics, serves=bool(role), writes=writes)
 
     def state(self) -> MemberState:
         """Return the state that is served at ``/state``."""
@@ -314,6 +334,7 @@ class MemberMonitor:
             arbitrators=tuple(name for name in server.members if name not in self.facts.members),
             writer=server.writer,
             read_only=server.read_only,
+            is_alone=self._second_copy.is_alone and server.serves and not server.read_only,
             trouble=self.guard.describe_trouble(),
             slow_change=self.survey.slow_change,
             tables=self.survey.tables,
