@@ -79,6 +79,7 @@ def programs(site: LabCluster) -> Iterator[Programs]:
 def test_an_apply_protects_the_locks_of_a_running_cluster(site: LabCluster, programs: Programs) -> None:
     """The hosts are put back to the settings of 2.0. The tests of cuts then run on the same mounts."""
     site.inside("a", "gluster", "--mode=script", "volume", "reset", "uploads", "client.strict-locks")
+    site.inside("a", "gluster", "--mode=script", "volume", "set", "uploads", "performance.stat-prefetch", "off")
     for host in site.hosts:
         remove_fence = f"systemctl disable --now {FENCE_UNIT}; rm {UNIT_FOLDER}/{FENCE_UNIT}; systemctl daemon-reload"
         site.inside(host, "sh", "-ec", f"{remove_fence}; sed -i /strict-locks/d {SETTINGS_FILE}")

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from holdfast.core.design.design import make_design
-from holdfast.engines.files.gluster.build import FENCE_UNIT, PROGRAM
+from holdfast.engines.files.gluster.build import BRICK_PORT, FENCE_UNIT, PROGRAM
 from holdfast.host.waiting import wait_until
 from tests.support.cluster_files import build_spec
 from tests.support.gluster_rig import BRICK, MOUNT, WAIT_S, Server, running_servers
@@ -65,6 +65,49 @@ def test_a_lock_outlasts_one_restart_and_its_holder_cannot_write_after_two(serve
         assert "ok" not in holder.communicate()[0]
     # Not through the holder's mount: kernels newer than Debian 13's keep a refused write in their page cache.
     assert [int(server.read(path.replace(MOUNT, BRICK))) for server in servers.values()] == [0, 0, 0]
+
+
+def test_a_released_lock_is_not_taken_for_a_lost_one(servers: Servers) -> None:
+    host = servers["c"]
+    with holding(host, "flock", f"{MOUNT}/app/released") as first:
+        servers["a"].stop_brick()
+        servers["a"].start_glusterd()
+        wait_for_bricks(host)
+        assert first.communicate()[0] == "ok\n"
+    with holding(host, "beside", f"{MOUNT}/app/kept") as second:
+        servers["b"].stop_brick()
+        servers["b"].start_glusterd()
+        wait_for_bricks(host)
+        assert second.communicate()[0] == "ok\n"
+
+
+def test_a_waiter_does_not_read_from_a_brick_that_missed_the_last_write(servers: Servers) -> None:
+    """Only b's client is cut off from the brick on c, which is the one that c reads from."""
+    path, rule = f"{MOUNT}/app/missed", ("to", "10.5.0.3", "dport", str(BRICK_PORT), "blackhole")
+    wait_for_bricks(servers["b"])
+    subprocess.run((*servers["b"].enter, "ip", "rule", "add", *rule), check=True)
+    try:
+        servers["c"].shell(f"echo 0 > {path}")
+        counters = [servers[host].argv("python3", "-c", COUNT, "flock", path, "30", "0.1") for host in "bc"]
+        processes = [subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) for argv in counters]
+        assert [process.communicate()[0].count("ok") for process in processes] == [30, 30]
+    finally:
+        subprocess.run((*servers["b"].enter, "ip", "rule", "delete", *rule), check=True)
+    assert int(servers["a"].read(path)) == 60
+
+
+def test_a_lock_outlasts_the_options_that_an_update_sets(servers: Servers) -> None:
+    """Loading the cache of attributes makes every client move its open files to new connections."""
+    path, set_cache = f"{MOUNT}/app/updated", "gluster --mode=script volume set uploads performance.stat-prefetch"
+    wait_for_bricks(servers["b"])
+    servers["a"].shell(f"{set_cache} off; sleep 8")
+    with holding(servers["c"], "beside", path) as holder:
+        servers["a"].shell(f"{set_cache} on; sleep 8; stat {path}")
+        servers["c"].shell(f"stat {path}; sleep 3")
+        assert servers["b"].run("flock", "--nonblock", f"{path}.lock", "true", check=False).returncode == 1
+        assert status(servers["c"])["locks"] == 1
+        assert holder.communicate()[0] == "ok\n"
+    assert not servers["b"].run("flock", "--wait=10", f"{path}.lock", "true").returncode
 
 
 def test_a_cut_kills_only_the_holder_of_a_lock_file(servers: Servers) -> None:

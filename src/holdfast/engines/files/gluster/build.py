@@ -86,6 +86,7 @@ OPTIONS = {
     "features.cache-invalidation": "on",
     "features.cache-invalidation-timeout": "600",
     "performance.cache-invalidation": "on",
+    "performance.stat-prefetch": "on",
     "performance.md-cache-timeout": "60",
     # A brick refuses writes when less than this percentage of its disk is free.
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
@@ -119,7 +120,10 @@ WRITE_BEHIND = {
 # (default_permissions), and takes user namespaces into account.
 CONTAINER_OPTIONS = {"features.acl": "off"}
 # With these caches on, the next holder of a lock may not see what the previous holder wrote.
-CACHE_OPTIONS = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
+CACHE_OPTIONS = tuple(f"performance.{name}" for name in ("quick-read", "open-behind"))
+# The cache of attributes keeps nothing, but must be loaded: only it asks the bricks to announce that one of them has
+# missed a write. Without that news, a host that already has the file open goes on reading from that brick.
+LOCKING_OPTIONS = {"performance.md-cache-timeout": "0"}
 
 # Renders a template with the values that are the same in every cluster.
 _render = partial(render, __package__, program=PROGRAM, brick_program=BRICK_PROGRAM, run_folder=RUN_FOLDER)
@@ -198,6 +202,8 @@ def _render_settings(context: Context) -> str:
     layer, cluster_name = context.layer, context.spec.name
     folder_options = FolderOptions.of(layer)
     options = OPTIONS | dict.fromkeys(CACHE_OPTIONS, "off" if folder_options.locking else "on")
+    if folder_options.locking:
+        options |= LOCKING_OPTIONS
     if folder_options.write_behind:
         options |= WRITE_BEHIND
     if _has_container_volumes(context):

@@ -13,6 +13,7 @@ import signal
 import stat
 import struct
 import threading
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,7 +22,7 @@ from pathlib import Path
 from holdfast.host import interruptions
 
 from .facts import read_settings
-from .file_locks import LockKey, read_lasting_locks
+from .file_locks import read_lasting_locks
 
 # The applications on this host that use the shared folder.
 APPLICATIONS_FILE = Path("/etc/glusterfs/applications")
@@ -112,30 +113,33 @@ def fence(client: Client) -> None:
         report("lock-files", text)
 
 
-def read_losses() -> set[LockKey] | None:
-    """Return the lost locks; None if the client does not answer, as when it reaches no majority of the bricks."""
+def count_losses() -> Counter[str] | None:
+    """Count the locks that the client has ever lost, by description; None if it does not answer.
+
+    It does not answer while it reaches no majority of the bricks.
+    """
     try:
-        return {key for key, lock in read_lasting_locks().items() if lock.is_lost}
+        return Counter(description for (description, _), lock in read_lasting_locks().items() if lock.is_lost)
     except OSError:
         return None
 
 
 def guard(client: Client, stopping: threading.Event) -> None:
     """Watch one client until it ends, or until ``stopping`` is set."""
-    losses: set[LockKey] | None = set()
+    known_losses, has_answered = count_losses() or Counter[str](), True
     checked_sockets, previous_sockets = set[str](), set[str]()
     while sockets := client.read_sockets():
         # Asking the client costs time, and leaks a little of its memory, so it is asked only when a connection has
-        # changed: twice, because it closes the socket before it marks the files. A lost lock is followed until it is
-        # released, because a later one may have the same key.
-        if losses != set() or not sockets == previous_sockets == checked_sockets:
-            earlier_losses, losses, checked_sockets = losses, read_losses(), previous_sockets
-            has_new_loss = bool(losses and losses - (earlier_losses or set()))
+        # changed: twice, because it closes the socket before it marks the files.
+        if not (has_answered and sockets == previous_sockets == checked_sockets):
+            losses, checked_sockets = count_losses(), previous_sockets
             # Nobody has got a lock while the client did not answer, so the fence at the start of that time is enough.
-            if earlier_losses is not None and (has_new_loss or losses is None):
+            if has_answered and (losses is None or losses - known_losses):
                 fence(client)
-            if has_new_loss:
+            if losses and losses - known_losses:
                 report("file-lock", "a lock on a shared file was lost, so its holder's writes fail")
+            has_answered = losses is not None
+            known_losses = known_losses if losses is None else losses
         previous_sockets = sockets
         if stopping.is_set():
             return

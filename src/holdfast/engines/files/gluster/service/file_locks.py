@@ -46,8 +46,12 @@ class HeldLock:
 
 
 def count_copies(connection_states: Sequence[str]) -> Counter[LockKey]:
-    """Return the number of bricks that have each lock, from the client's state of its connection to each brick."""
-    copies = Counter[LockKey]()
+    """Return the number of bricks that have each lock, from the client's state of its connection to each brick.
+
+    A lock is listed by all connections that it was taken on, which are a majority. One that fewer list has been
+    released: a connection that had broken never forgets the file.
+    """
+    copies, listings = Counter[LockKey](), Counter[LockKey]()
     for state in connection_states:
         locks, is_open = [], False
         for line in state.splitlines():
@@ -59,7 +63,8 @@ def count_copies(connection_states: Sequence[str]) -> Counter[LockKey]:
         for description, is_open in sorted(locks, reverse=True):
             numbers[description] += 1
             copies[description, numbers[description]] += is_open
-    return copies
+            listings[description, numbers[description]] += 1
+    return Counter({key: count for key, count in copies.items() if 2 * listings[key] > len(connection_states)})
 
 
 def read_lasting_locks() -> Mapping[LockKey, HeldLock]:
