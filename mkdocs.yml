@@ -119,6 +119,7 @@ nav:
       - Durability: explanation/durability.md
       - Which database: explanation/which-database.md
       - Load balancing: explanation/edge-balancing.md
+      - Overload: explanation/overload.md
       - Shared files: explanation/shared-files.md
       - Full and failing disks: explanation/disks.md
       - How engines are sized: explanation/sizing.md

@@ -61,6 +61,7 @@ layers:
     vip: 192.0.2.100
     announce: {provider: hetzner, key: <Announce.key>}
     passwords: {example.org/admin: <RuleOptions.passwords>}
+    waiting_page: <SharedEdgeOptions.waiting_page>
 """
 # An edge has either a certificate or ACME.
 TEMPLATES = (
@@ -78,7 +79,7 @@ OTHER_OPTIONS = {
     *("DataFolderOptions.files", "DataFolderOptions.local", "DataFolderOptions.public", "DataFolderOptions.volumes"),
     *("AppOptions.writable", "AppOptions.health", "ServiceOptions.metrics", "S3.bucket", "Sftp.path"),
     *("SharedEdgeOptions.acme_server", "RuleOptions.allow", "NginxOptions.requests_per_minute"),
-    "LogsOptions.archive",
+    *("LogsOptions.archive", "DataFolderOptions.scratch", "DataFolderOptions.start_empty", "FolderOptions.lock_wait"),
 }
 SSH_KEY, CERTIFICATE = ed25519.Ed25519PrivateKey.generate(), bundle("example.org", "box.example.org")
 PRIVATE_KEY = SSH_KEY.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()

@@ -129,7 +129,7 @@ def test_a_visitor_without_cookies_stays_with_one_server_on_every_edge_host(site
 
 def test_a_session_keeps_its_server_when_the_address_changes(site):
     response = ask("chat.test/login", PAGE, "POST")
-    session, pin = response.headers.get_all("Set-Cookie")
+    session, pin, _ = response.headers.get_all("Set-Cookie")
     assert (session, pin.partition("; HttpOnly")[2]) == ("session=1", "; SameSite=None; Secure")
     assert {server_of(number, pin.partition(";")[0]) for number in range(20, 30)} == {response.headers["X-Host"]}
 

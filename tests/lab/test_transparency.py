@@ -74,7 +74,8 @@ class Response:
         first, *lines = head.strip().split("\r\n\r\n")[-1].split("\r\n")
         headers = {}
         for name, _, value in (line.partition(":") for line in lines):
-            headers.setdefault(name.lower(), []).append(value.strip())
+            if not value.strip().startswith("holdfast_pass="):
+                headers.setdefault(name.lower(), []).append(value.strip())
         return cls(int(first.split()[1]) if first else 0, headers, b64decode(content), arrivals_s)
 
     def header(self, name):

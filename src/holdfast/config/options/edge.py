@@ -42,6 +42,11 @@ class SharedEdgeOptions(Section):
         default="64m",
         description="Largest request body (upload), such as 16m or 2g; 0 for no limit. Larger ones get status 413.",
     )
+    waiting_page: str = Field(
+        default="",
+        description="An HTML file of up to 64 kB beside this file, for visitors who wait while the site is busy. "
+        "It should load nothing from the site. Browsers reload it by themselves.",
+    )
     app_tls: bool = Field(
         default=True, description="Encrypts traffic on its way to the hosts of applications and of internal services."
     )

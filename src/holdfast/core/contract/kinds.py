@@ -157,6 +157,7 @@ class HttpTerms(Terms):
     - ``is_cgi``: whether it gets headers as CGI variables, whose names do not tell ``_`` from ``-``.
     - ``is_sticky``: whether each visitor stays with one server.
     - ``private_path``: a path that no visitor may reach.
+    - ``concurrency``: how many requests each server may have at once; None if the edge learns it.
     """
 
     kind: ClassVar[str] = "http"
@@ -170,6 +171,7 @@ class HttpTerms(Terms):
     is_cgi: bool = False
     is_sticky: bool = False
     private_path: str = ""
+    concurrency: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,11 +193,13 @@ class BalancerTerms(Terms):
     - ``sockets``: the path prefix of the Unix sockets to which the edge on the same host connects.
     - ``modes_dir``: the folder with a file for each application whose mode is not OPEN; see
       `core/contract/hooks/modes.py`.
+    - ``departures``: the file to which the edge appends the X-Holdfast-Id of each request whose visitor has left.
     """
 
     kind: ClassVar[str] = "balancer"
     sockets: str
     modes_dir: str
+    departures: str
 
 
 # On every edge host. ``purge APPLICATION [PATH…]`` withdraws cached responses, and prints how many.

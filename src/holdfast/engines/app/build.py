@@ -120,6 +120,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         is_cgi=bool(options.php),
         is_sticky=options.sticky and not options.single,
         private_path=options.metrics,
+        concurrency=options.concurrency,
     )
     service_terms = ServiceTerms(options.health, options.single)
     # The port is unauthenticated: the application trusts the edge's X-Forwarded-* headers, whoever sends them.

@@ -217,6 +217,8 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     if options.clients:
         if options.sticky:
             yield "sticky", "an internal service has no visitors", "remove `sticky`, or use `single: true`"
+        if options.concurrency:
+            yield "concurrency", "an internal service has no visitors", "remove `concurrency`"
         return
     other_apps = [other for other in spec.of_kind("app") if other != layer and not AppOptions.of(other).clients]
     if not options.domains and (other_apps or options.path):

@@ -197,6 +197,13 @@ class AppOptions(ResourceOptions):
         description="How many seconds the edge caches pages for visitors without cookies, such as 10. The edge "
         "also serves these pages during an outage. The application does not see these visitors' addresses.",
     )
+    concurrency: int | None = Field(
+        default=None,
+        ge=1,
+        le=10000,
+        description="How many requests each server gets at once. Further ones wait at the edge, or are turned away. "
+        "By default the edge learns this number.",
+    )
     sticky: bool = Field(
         default=False,
         description="Keeps each visitor on one server for as long as that is healthy. Socket.IO needs this, and so "

@@ -29,7 +29,7 @@ from holdfast.core.contract.services import LocalServiceTerms, ServiceOptions
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.contract.templates import render
 from holdfast.core.contract.thresholds import sessions_per_host
-from holdfast.engines.edge.haproxy import modes, relays, services, web
+from holdfast.engines.edge.haproxy import admission, modes, relays, services, web
 from holdfast.engines.edge.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.engines.edge.headers import HEADER_SPELLINGS, RESERVED_HEADERS, STICKY_COOKIE
 
@@ -226,6 +226,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *((_servers_lua_file(context),) if context.spec.of_kind("edge") else ()),
         *((_services_lua_file(),) if services.used_services(context.spec, context.host.name) else ()),
         *((*modes.mode_parts(context), _modes_lua_file(), _headers_lua_file()) if is_edge else ()),
+        *(admission.admission_parts(context, UNIT) if is_edge else ()),
         *(_drain_parts() if can_drain(context) else ()),
         File(CONFIG, _render_configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(UNIT, drop_in),
@@ -313,7 +314,9 @@ def _servers_lua_file(context: Context) -> File:
         "servers.lua.j2",
         drained_dir=web.CHROOT_DRAINED_DIR,
         releases_dir=web.CHROOT_RELEASES_DIR,
+        departures=web.CHROOT_DEPARTURES,
         edges=edges,
+        fixed_places=admission.fixed_places(context),
         has_leaders=bool(context.spec.of_kind("database") or _caches(context.spec)),
     )
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
@@ -353,6 +356,7 @@ def _render_configuration(context: Context) -> str:
         patient_address=PATIENT_ADDRESS,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
         header_spellings=HEADER_SPELLINGS,
+        pass_key=value_mark(admission.PASS_KEY),
         web=_render_web_configuration(context) if context.spec.of_kind("edge") else "",
     )
 
@@ -368,6 +372,7 @@ def _render_web_configuration(context: Context) -> str:
         hosts=hosts,
         sticky_cookie=STICKY_COOKIE,
         old_sites=modes.old_sites(context),
+        **admission.TEMPLATE_VALUES,
     )
 
 

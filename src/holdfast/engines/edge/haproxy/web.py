@@ -28,6 +28,8 @@ CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 DRAINED_DIR = f"{RUN_DIR}/drained"
 # During a release, each server that has been changed has a file here with the name of its release.
 RELEASES_DIR, CHROOT_RELEASES_DIR = f"{RUN_DIR}/releases", "/edge/releases"
+# See `BalancerTerms`.
+DEPARTURES, CHROOT_DEPARTURES = f"{RUN_DIR}/departures", "/edge/departures"
 # Sends the command in $0 to the balancer. A failure is ignored, because a stopped balancer needs no draining.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 
@@ -80,7 +82,7 @@ def declare(spec: Spec, host: Host) -> Declaration:
         local_servers = Need("http", scope="here", starts_first=False, optional=True)
         return Declaration(needs=(local_servers, Need("tls-proxy", scope="here", optional=True)), peers=peers)
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.
-    offer = Offer(BalancerTerms(SOCKETS, modes.MODES_DIR), WEB_PORT, unauthenticated=True)
+    offer = Offer(BalancerTerms(SOCKETS, modes.MODES_DIR, DEPARTURES), WEB_PORT, unauthenticated=True)
     needs = (Need("http", starts_first=False), Need("tls-proxy", optional=True))
     maintenance_peer = Peer(modes.PORT, "maintenance switches", between_sites=True)
     return Declaration((offer,), needs, (*peers, maintenance_peer), identities=(modes.TLS_IDENTITY,))

@@ -183,8 +183,8 @@ def drain_host(context: Context) -> Drain | None:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    options, sockets = NginxOptions.of(context.layer), context.bindings_of(BalancerTerms)[0].offer.terms.sockets
-    finish_script = _render("finish.sh.j2", sockets=sockets, limit_s=options.read_timeout_s)
+    options, balancer = NginxOptions.of(context.layer), context.bindings_of(BalancerTerms)[0].offer.terms
+    finish_script = _render("finish.sh.j2", sockets=balancer.sockets, limit_s=options.read_timeout_s)
     return (
         Package("nginx"),
         # nftables limits the connections per client.
@@ -192,7 +192,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # The reload script uses ps to find old workers.
         Package("procps"),
         *_build_upload_limit(options),
-        *_build_log_rotation(),
+        *_build_log_rotation(balancer.departures),
         *_build_cache_upkeep(),
         *_build_certificate(context),
         _build_host_certificate(context.host),
@@ -277,10 +277,14 @@ def _build_cache_upkeep() -> tuple[Part, ...]:
     )
 
 
-def _build_log_rotation() -> tuple[Part, ...]:
+def _build_log_rotation(departures: str) -> tuple[Part, ...]:
     """Return the parts that cap the access log. Otherwise visitors could fill the disk, which the database shares."""
-    service = _render("logrotate.service.j2", log=ACCESS_LOG.path, settings=LOG_SETTINGS)
+    service = _render("logrotate.service.j2", log=ACCESS_LOG.path, settings=LOG_SETTINGS, departures=departures)
+    folder = departures.rpartition("/")[0]
     return (
+        # nginx may start before the balancer, and does not start without the folder of a log.
+        Directory(folder),
+        File("/etc/tmpfiles.d/holdfast-departures.conf", f"{MANAGED_HEADER}d {folder}\n"),
         Package("logrotate"),
         File(LOG_SETTINGS, _render("logrotate.j2", all_mb=LOGS_MB, low_space_percent=BACKUPS_REFUSED_PERCENT)),
         File(f"/etc/systemd/system/{LOG_UNIT}.service", service),
@@ -315,6 +319,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "sockets": local_balancer.offer.terms.sockets,
         "removed_headers": (*REMOVED_HEADERS, *chain(*map(look_alikes, RESERVED_HEADERS))),
         "modes_dir": local_balancer.offer.terms.modes_dir,
+        "departures": local_balancer.offer.terms.departures,
         "sticky_cookie": STICKY_COOKIE,
         "pass_cookie": PASS_COOKIE,
         "page_caches": page_lifetimes_s,

@@ -1,4 +1,4 @@
-"""List and validate the files that the user supplies: the certificate, keys and password files."""
+"""List and validate the files that the user supplies: the certificate, keys, password files and waiting page."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -10,6 +10,9 @@ from holdfast.config.spec import Layer, Problem, Spec
 from holdfast.engines.edge.nginx.access import check_password_file
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
 
+# The balancer sends the page from one buffer.
+MAX_WAITING_PAGE_BYTES = 64_000
+
 
 def user_files(layer: Layer) -> Mapping[str, str]:
     """Return the paths of the user's files, by the option that names them."""
@@ -17,7 +20,8 @@ def user_files(layer: Layer) -> Mapping[str, str]:
     tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
     sections = {"announce": options.announce, "acme_dns": options.acme_dns, "acme_account": options.acme_account}
     keys = {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
-    return tls_files | keys | {f"passwords.{place}": path for place, path in options.password_files.items()}
+    passwords = {f"passwords.{place}": path for place, path in options.password_files.items()}
+    return tls_files | keys | passwords | ({"waiting_page": options.waiting_page} if options.waiting_page else {})
 
 
 def check_user_files(
@@ -41,6 +45,10 @@ def check_user_files(
         check_password_file(layer, place, texts[f"passwords.{place}"]) for place in options.password_files
     )
     problems: tuple[Problem | Finding, ...] = (*key_problems, *chain(*password_problems))
+    if len(texts.get("waiting_page", "").encode()) > MAX_WAITING_PAGE_BYTES:
+        message = f"the waiting page is larger than {MAX_WAITING_PAGE_BYTES // 1000} kB"
+        hint = "make its pictures smaller, or load them from another site"
+        problems += (Problem(("layers", layer.name, "waiting_page"), message, hint),)
     if "certificate" not in texts:
         return problems
     # `tls` is imported only when needed, because the cryptography library takes 100 ms to load.
