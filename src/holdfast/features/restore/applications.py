@@ -28,12 +28,15 @@ from holdfast.core.contract.probes import Reading
 from holdfast.core.contract.sql import SqlTerms
 from holdfast.core.contract.task import Task
 from holdfast.core.design.design import Design
-from holdfast.core.errors import GateError
+from holdfast.core.errors import GateError, RunError
 from holdfast.core.fleet import Fleet
 from holdfast.core.operation import Action, OperationStep
 from holdfast.features.restore.caches import empty_component, keep_cache, load_cache, name_copy
 from holdfast.features.restore.plan import find_recovery_targets
 from holdfast.features.restore.releases import TIMEOUT_S, MatchRelease
+
+# The exit code of systemctl.
+NO_SUCH_UNIT = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,7 +213,11 @@ async def _run_for_units(
     async def run_on(member: Member) -> None:
         for part in design.parts[member]:
             if isinstance(part, Unit) and part.running and (argv := make_argv(part)):
-                await fleet.run(member.host, argv, part.timeout_s)
+                output = await fleet.wires[member.host].run(argv, timeout_s=part.timeout_s)
+                # A server that awaits its update lacks this version's timers, which run nothing of the application.
+                is_new_timer = part.name.endswith(".timer") and output.exit_code == NO_SUCH_UNIT
+                if output.exit_code and not is_new_timer:
+                    raise RunError(f"{member.host}: {' '.join(argv)}: {(output.stderr or output.stdout).strip()}")
 
     # One component after the other, because an SSH connection allows only a few sessions at a time.
     for name in components:
