@@ -1,6 +1,7 @@
 """What a restore does to the caches of its applications, and in which order."""
 
 import asyncio
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -24,7 +25,7 @@ TARGET = RecoveryTarget(None, "", None, "", ("latest",), restore_id="second")
 
 
 class Host:
-    """Records the commands of the cache in ``calls``. Host b has the copy of the first restore."""
+    """Records the commands of the cache in ``calls``. Host b has every copy but that of `TARGET`."""
 
     def __init__(self, name: str, calls: list[str], failing_verb: str) -> None:
         self.name, self.calls, self.failing_verb = name, calls, failing_verb
@@ -34,7 +35,7 @@ class Host:
             return Output(0)
         words = argv[3:] or argv[1:2]
         if words[0] == "has":
-            return Output(0, "yes" if (self.name, words[1]) == ("b", "postgres-first") else "no")
+            return Output(0, "yes" if self.name == "b" and words[1] != "postgres-second" else "no")
         self.calls.append(" ".join((f"{self.name}:", *words)))
         return Output(int(words[0] == self.failing_verb), stderr="no room")
 
@@ -56,6 +57,13 @@ def test_an_undo_keeps_what_it_removes_and_loads_what_the_last_restore_kept() ->
     carry_out(replace(TARGET, undone_id="first"), calls)
     saving = ["a: save postgres-second", "database", "a: seal postgres-second"]
     assert calls == [*saving, "a: flush", "b: load postgres-first"]
+
+
+def test_a_restore_without_an_undo_says_how_to_get_the_keys_back(capsys: pytest.CaptureFixture[str]) -> None:
+    carry_out(TARGET, [])
+    assert "host exec" not in capsys.readouterr().out
+    carry_out(replace(TARGET, restore_id=""), [])
+    assert re.search(rf"holdfast host exec b -- {TOOL} kept \S+ load postgres-part-\d+\n", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(("failing_verb", "omitted"), [("save", "database"), ("seal", "a: flush")])

@@ -31,7 +31,7 @@ from holdfast.core.design.design import Design
 from holdfast.core.errors import GateError, RunError
 from holdfast.core.fleet import Fleet
 from holdfast.core.operation import Action, OperationStep
-from holdfast.features.restore.caches import empty_component, keep_cache, load_cache, name_copy
+from holdfast.features.restore.caches import empty_component, keep_cache, load_cache, name_copy, report_copy
 from holdfast.features.restore.plan import find_recovery_targets
 from holdfast.features.restore.releases import TIMEOUT_S, MatchRelease
 
@@ -101,7 +101,7 @@ class RestoredApplications:
             reasons.append(f"the entries of {self._list_layers(tuple(sorted(others)))} go too")
         if kept := tuple(name for name in self.caches if name not in emptied):
             reasons.append(f"because of `on_restore: keep`, stale ones stay in {self._list_layers(kept)}")
-        run = partial(self._empty, copy_name=copy_name, undone_id=target.undone_id)
+        run = partial(self._empty, copy_name=copy_name, target=target)
         return Action(run, description, "; ".join(reasons))
 
     @property
@@ -149,15 +149,17 @@ class RestoredApplications:
         for name in self._saved_caches:
             await keep_cache(ctx, name, copy_name)
 
-    async def _empty(self, ctx: RunContext, copy_name: str, undone_id: str) -> None:
+    async def _empty(self, ctx: RunContext, copy_name: str, target: RecoveryTarget) -> None:
         # A host that has rebooted meanwhile has started its applications again.
         await stop_units(self.design, ctx.fleet, self.applications)
         for name in (*self._emptied_caches, *self.applications):
             # Other applications may have written to the cache since it was first saved.
             await keep_cache(ctx, name, copy_name, is_final=True)
             await empty_component(ctx, name)
-            if undone_id:
-                await load_cache(ctx, name, name_copy(self.database, undone_id))
+            if target.undone_id:
+                await load_cache(ctx, name, name_copy(self.database, target.undone_id))
+            if not target.restore_id:
+                await report_copy(ctx, name, copy_name)
 
     def _hosts(self, fleet: Fleet) -> set[str]:
         members = (member for name in self.applications for member in self.design.members_of(name))

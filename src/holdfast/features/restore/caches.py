@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import shlex
 import time
 from collections.abc import Mapping
 
@@ -36,6 +37,14 @@ async def load_cache(ctx: RunContext, cache: str, copy_name: str) -> None:
         await _run_with_retries(ctx, cache, {member: commands[member] for member in holders})
     elif commands:
         ctx.report(f"{cache} starts empty: no reachable host has its contents from before the last restore")
+
+
+async def report_copy(ctx: RunContext, cache: str, copy_name: str) -> None:
+    """Name the command that loads a copy which no undo brings back. Raises RunError."""
+    commands = _build_copy_commands(ctx, cache, "load", copy_name)
+    for member in await _find_holders(ctx, cache, copy_name):
+        argv = ("holdfast", "host", "exec", member.host, "--", *commands[member])
+        ctx.report(f"to put the former logins and jobs back into {cache}: {shlex.join(argv)}")
 
 
 async def empty_component(ctx: RunContext, name: str) -> None:
