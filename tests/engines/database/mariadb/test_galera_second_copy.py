@@ -98,6 +98,12 @@ def test_queries_stay_rejected_until_the_server_is_read_only(tmp_path):
     assert session.ran("SET GLOBAL") == REFUSAL[:1]
 
 
+def test_an_idle_session_that_locks_tables_cannot_keep_all_queries_rejected(tmp_path):
+    session = Scripted({"read_only = 1": SqlError(1205, "Lock wait timeout exceeded"), "PROCESSLIST": ["7 0"]})
+    SecondCopyGuard(member_a(tmp_path), session).reconcile(ServerStatus(True, True, 4, ("a",), CLUSTER, 1))
+    assert session.ran("KILL") == ["KILL 7"]
+
+
 def test_a_server_without_a_quorum_is_not_paused(tmp_path):
     session = Scripted({})
     SecondCopyGuard(member_a(tmp_path), session).reconcile(ServerStatus(False, False, 0, (), CLUSTER, 1))

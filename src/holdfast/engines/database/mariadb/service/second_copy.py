@@ -19,7 +19,7 @@ from holdfast.host.errors import HostError
 from .facts import NAMES, GaleraFacts, read_facts
 from .peers import TIMEOUT_S, fetch_states
 from .roles import ServerStatus, is_in_step
-from .session import Session, is_writable, kill_session, list_client_sessions
+from .session import Session, SqlError, is_writable, kill_session, list_client_sessions
 
 DURABILITY_FILE = Path(NAMES.durability_file)
 # The node UUID of each partner, one per line. A member gets a new UUID at every start.
@@ -55,6 +55,17 @@ def interrupt_clients(session: Session) -> None:
     for session_id, is_busy in list_client_sessions(session).items():
         if is_busy:
             kill_session(session, session_id)
+
+
+def set_read_only(session: Session) -> None:
+    """Set ``read_only``; if a lock is in the way, end all client sessions for the next attempt. Raises HostError."""
+    try:
+        session.query("SET STATEMENT lock_wait_timeout = 1 FOR SET GLOBAL read_only = 1")
+    except SqlError:
+        # An idle session may hold LOCK TABLES, and cannot release that while all queries are rejected.
+        for session_id in list_client_sessions(session):
+            kill_session(session, session_id)
+        raise
 
 
 class SecondCopyGuard:
@@ -120,7 +131,7 @@ class SecondCopyGuard:
             return
         if must_stop:
             interrupt_clients(self._session)
-            self._session.query("SET STATEMENT lock_wait_timeout = 1 FOR SET GLOBAL read_only = 1")
+            set_read_only(self._session)
             print("no other member has the current data: refusing writes", flush=True)
         if must_stop or server.rejects_queries:
             self._session.query("SET GLOBAL wsrep_reject_queries = NONE")
