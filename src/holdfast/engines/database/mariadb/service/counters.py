@@ -50,7 +50,12 @@ def read_counters(
         if table not in ("", table_name):
             continue
         if kind == "SEQUENCE" and not is_live:
-            counters.append(read_sequence(session, name, highest_values.get(f"nextval({name})")))
+            try:
+                counters.append(read_sequence(session, name, highest_values.get(f"nextval({name})")))
+            except SqlError as error:
+                if error.code in TRANSIENT_ERRORS:
+                    raise
+                print(f"ids may be given twice, because {name} cannot be read: {error}")
         elif kind != "SEQUENCE" and name in highest_values:
             used, statement = max(int(next_value) - 1, 0), f"ALTER TABLE {name} AUTO_INCREMENT ="
             counters.append(AlterableCounter(name, used, 1, highest_values[name], statement=statement))
