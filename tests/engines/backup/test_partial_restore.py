@@ -8,6 +8,7 @@ import pytest
 from holdfast.engines.database.mariadb.service import partial_restore as mariadb
 from holdfast.engines.database.mariadb.service.binlog_files import LOADING_TABLE
 from holdfast.engines.database.postgres.service import partial_restore as postgres
+from holdfast.engines.database.postgres.service.counters import READ_SCRIPT
 from holdfast.host.errors import HostError
 
 COPY, LIVE = Path("/copy"), mariadb.LIVE_SOCKET
@@ -89,6 +90,24 @@ def test_a_postgres_database_gets_its_name_last_and_is_dropped_if_it_fails(
         postgres.restore_database(COPY, LIVE, "app")
     assert sent[-1] == 'DROP DATABASE :"loading"'
     assert not [each for each in sent if "RENAME" in each]
+
+
+@pytest.mark.parametrize("table", ["orders", ""])
+def test_postgres_reads_live_sequences_as_the_owner_who_could_put_code_in_their_place(
+    monkeypatch: pytest.MonkeyPatch, table: str
+) -> None:
+    postgres_has(monkeypatch, [], "app", "public.orders")
+    answer, roles = postgres.sql, set[str]()
+
+    def sql(data: Path, database: str, text: str, role: str = "postgres", **values: str) -> str:
+        if data == LIVE and text == READ_SCRIPT:
+            roles.add(role)
+        return answer(data, database, text, **values)
+
+    monkeypatch.setattr(postgres, "sql", sql)
+    restore = partial(postgres.restore_table, table=table) if table else postgres.restore_database
+    restore(COPY, LIVE, "app")
+    assert roles == {"app"}
 
 
 def test_postgres_names_the_tables_of_extensions_that_stay_behind(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,9 +22,11 @@ MAX_SAVED_BYTES = 700_000
 # printed without its file, because a crash restarts it in place.
 #
 # Only a query by name shows the value of an unused sequence. If the owner puts a view in its place meanwhile, the
-# server refuses to run the view. The names stay in the database's own encoding, which may have no conversion.
+# server refuses to run the view. It does run the functions in a table's indexes, so where clients can connect, the
+# script must run as the owner. The names stay in the database's own encoding, which may have no conversion.
 READ_SCRIPT = rf"""
 SET restrict_nonsystem_relation_kind = 'view, foreign-table'; SET lock_timeout = '30s';
+SET search_path = ''; SET quote_all_identifiers = off;
 SELECT set_config('client_encoding', getdatabaseencoding(), false) \gset
 WITH {SEQUENCE_COLUMNS}, column_limits (sequence, highest) AS (
     SELECT sequence, CASE coalesce(nullif(typbasetype, 0), atttypid)
@@ -48,7 +50,8 @@ SELECT format('SELECT %L, last_value, is_called FROM %s', concat_ws('|',
     CASE WHEN seqincrement > 0 THEN least(seqmax, highest) ELSE greatest(seqmin, -highest) END, seqcycle),
     seqrelid::regclass)
 FROM pg_sequence JOIN pg_class ON oid = seqrelid LEFT JOIN limits ON sequence = seqrelid
-WHERE relpersistence <> 't' \gexec
+WHERE relpersistence <> 't' AND has_schema_privilege(relnamespace, 'USAGE')
+    AND has_sequence_privilege(seqrelid, 'SELECT') \gexec
 """  # noqa: S608
 # No replica is waited for: one that gets any later commit gets this one first.
 SET_PREFIX = "SET synchronous_commit = local; SET lock_timeout = '30s';\n"

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from holdfast.engines.database.postgres.database_settings import COPY_SETTINGS_QUERY, LOCALE_OPTIONS_QUERY
 from holdfast.host import commands
-from holdfast.host.counters import merge_marks
+from holdfast.host.counters import Counter, merge_marks
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
@@ -146,10 +146,16 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
     return message
 
 
+def read_live_counters(production_data: Path, database: str) -> dict[int, Counter]:
+    """Return the sequences of a database that is in use, by OID. Its owner reads them; see `READ_SCRIPT`."""
+    owner = query_database_owner(production_data, database)
+    return read_counters(lambda name, script: sql(production_data, name, script, owner), database)
+
+
 def advance_copy(copy_data: Path, production_data: Path, database: str) -> None:
     """Advance a database's sequences in the copy, so that no id is given twice by those that are dumped from it."""
     is_present = database in list_databases(production_data)
-    live_counters = read_counters(partial(sql, production_data), database) if is_present else {}
+    live_counters = read_live_counters(production_data, database) if is_present else {}
     copy_sql = partial(sql, copy_data)
     advance(copy_sql, database, read_counters(copy_sql, database), merge_marks({}, live_counters.values()))
 
@@ -159,16 +165,15 @@ def advance_restarted(copy_data: Path, production_data: Path, database: str, tab
 
     Otherwise its new rows would get the ids of the restored ones, which the operator is about to copy back.
     """
-    live_sql = partial(sql, production_data)
     restored = {counter.name: counter for counter in read_counters(partial(sql, copy_data), database).values()}
     oids = set(map(int, sql(production_data, database, TABLE_SEQUENCES_SQL, table=table).split()))
     marks = merge_marks({}, restored.values())
     restarted = {
         oid: counter
-        for oid, counter in read_counters(live_sql, database).items()
+        for oid, counter in read_live_counters(production_data, database).items()
         if oid in oids and counter.name in restored and counter.generation != restored[counter.name].generation
     }
-    advance(live_sql, database, restarted, marks)
+    advance(partial(sql, production_data), database, restarted, marks)
 
 
 def create_extensions(copy_data: Path, production_data: Path, database: str, owner: str) -> list[str]:
