@@ -29,7 +29,7 @@ from holdfast.core.plan.plan import HostState
 from holdfast.core.preflight.system import explain_failure
 from holdfast.core.service.requests import LOOK, OBSERVE, SURVEY, LookRequest, ObserveRequest, SurveyRequest
 from holdfast.core.status.status import unreachable_readings, with_warning
-from holdfast.core.status.unapplied import NOT_APPLIED_READING, find_backlog
+from holdfast.core.status.unapplied import find_backlog, mark_unapplied
 from holdfast.ssh.connection import Wire, WireError
 
 OUTDATED_WARNING = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
@@ -214,7 +214,7 @@ async def survey(design: Design, fleet: Fleet, layout: Layout | None = None) -> 
 
     answers, failures = await run_on_hosts(fleet, survey_host)
     readings = mark_outdated_members(_merge_with_unreachable(design, fleet, answers.values(), failures), in_use)
-    return readings | dict.fromkeys(unapplied, NOT_APPLIED_READING)
+    return (readings | mark_unapplied(unapplied, design.members, layout)) if layout else readings
 
 
 def mark_outdated_members(

@@ -74,3 +74,14 @@ def test_a_new_host_does_not_count_but_an_emptied_one_does(lab: Lab) -> None:
 
 def test_a_cluster_that_was_never_applied_is_down(tmp_path: Path) -> None:
     assert status_without(Lab(tmp_path), "store").health == "down"
+
+
+def test_a_dead_member_does_not_hide_behind_its_new_host(lab: Lab) -> None:
+    lab.toys = TOYS
+    assert asyncio.run(lab.cluster(spec(edge=("b",))).status()).health == "unknown"
+
+
+def test_a_dead_member_does_not_hide_behind_its_new_name(lab: Lab) -> None:
+    lab.apply()
+    lab.toys = TOYS | {"relay": replace(PROXY, name="relay", build=lambda _context: (Unit("relay.service"),))}
+    assert status_without(lab, "relay").health == "unknown"

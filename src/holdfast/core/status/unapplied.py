@@ -1,6 +1,6 @@
 """Tell the members that no apply has installed yet from those that were installed and have failed."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,6 +9,9 @@ from holdfast.core.contract.probes import APPLY_REMEDY, NOT_APPLIED, Reading, St
 from holdfast.core.design.layout import Layout
 
 NOT_APPLIED_READING = Reading(State.UNKNOWN, reason="not applied yet", facts=NOT_APPLIED, remedy=APPLY_REMEDY)
+_SUCCESSOR_READING = Reading(
+    State.UNKNOWN, reason="not applied yet, and what runs instead is no longer in the file", remedy=APPLY_REMEDY
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,3 +43,16 @@ def find_backlog(
     )
     all_units = frozenset(name for own_units in units.values() for name in own_units)
     return Backlog(frozenset(members), all_units.difference(installed["units"]))
+
+
+def mark_unapplied(unapplied: Iterable[Member], members: Collection[Member], layout: Layout) -> dict[Member, Reading]:
+    """Return the readings of those of a design's ``members`` that are ``unapplied``.
+
+    They do count if a component of ``layout`` has no member left in the design. Nobody has then asked the members
+    that they may replace, which could be dead.
+    """
+    is_any_unasked = any(
+        hosts and not any(Member(component, host) in members for host in hosts)
+        for component, hosts in layout.members.items()
+    )
+    return dict.fromkeys(unapplied, _SUCCESSOR_READING if is_any_unasked else NOT_APPLIED_READING)
