@@ -7,6 +7,7 @@ import pytest
 
 from holdfast.engines.mail.exim.service import queues
 from holdfast.engines.mail.exim.service.allowance import Allowance
+from holdfast.engines.mail.queue import MailState
 
 HOURS = 10
 
@@ -47,3 +48,13 @@ def test_a_full_quarantine_takes_no_more(tmp_path: Path, monkeypatch: pytest.Mon
             (tmp_path / f"{name}-{suffix}").touch()
     queues.quarantine([entry for entry in queues.list_entries() if entry.queue == "held.app"])
     assert len(moved) == 1
+
+
+@pytest.mark.parametrize(("helo", "last"), [("a\r\rb", "z@x.test"), ("a", '"z\r1\rz"@x.test')])
+def test_carriage_returns_do_not_hide_the_recipients_of_held_mail(tmp_path: Path, helo: str, last: str) -> None:
+    recipients = (*(f"{number}@x.test" for number in range(299)), last)
+    header = tmp_path / "held.app/input/A-H"
+    header.parent.mkdir(parents=True)
+    header.write_text("\n".join(("A-H", f"--helo_name {helo}", "XX", "300", *recipients, "", "012  Subject: Hi\n")))
+    mail = queues.describe_entry(queues.SpoolEntry(header, 0.0, MailState.HELD))
+    assert (mail.to, mail.subject) == (recipients, "Hi")

@@ -112,9 +112,10 @@ def read_failure_reason(entry: SpoolEntry) -> str:
 
 def describe_entry(entry: SpoolEntry) -> QueuedMail:
     """Return the summary of a message for the operator. Raises FileNotFoundError if it has left the queue."""
-    envelope, _, headers = entry.header.read_text(errors="replace").partition("\n\n")
+    # Only a line feed ends a line. A sender can put carriage returns into the envelope, to hide recipients.
+    envelope, _, headers = entry.header.read_bytes().decode(errors="replace").partition("\n\n")
     # The envelope ends with the number of recipients, and a line for each.
-    recipients = re.split(r"\n\d+\n", envelope)[-1].splitlines()
+    recipients = re.split(r"\n\d+\n", envelope)[-1].split("\n")
     subject_match = re.search(r"^\d{3,}  Subject:(.*(?:\n[ \t].*)*)", headers, re.MULTILINE | re.IGNORECASE)
     subject = " ".join(subject_match[1].split()) if subject_match else ""
     with suppress(MessageError, LookupError, ValueError):
