@@ -154,3 +154,12 @@ def test_a_report_degrades_the_status_but_passes_gates():
     assert (reading.state, is_sick(reading)) == (State.OK, True)
     assert r"'/var/lib/app/up\x1b[2J'" in reading.warnings[Code.STRAY_DATA]
     assert not is_sick(read_stray_report({"stray": {}}))
+
+
+def test_long_names_swell_neither_the_probes_answer_nor_the_files_in_memory(tmp_path, monkeypatch):
+    layer, name = tmp_path / "layer", "\x01" * 240
+    write(layer, *(f"{name}/{name}{outer}/{name}{inner}/{name}/a.jpg" for outer in range(3) for inner in range(100)))
+    tree = stray_data.SearchedTree(layer, PurePosixPath("/"))
+    monkeypatch.setattr(stray_data, "list_container_trees", lambda _home: [tree])
+    assert search(tmp_path, has_containers=True)
+    assert sum(path.stat().st_size for path in tmp_path.glob("report*")) < 200_000

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
+from hashlib import sha256
 from pathlib import Path, PurePosixPath
 
 from holdfast.engines.app.stray_rules import SearchSettings, is_disposable, is_session
@@ -26,6 +27,8 @@ from .volumes import INSPECT_TIMEOUT_S, list_entries
 
 # The search examines this many entries of each tree, the shallowest first.
 SEARCHED_ENTRIES_MAX = 3000
+# The report names this many places. The application chooses their names, and a probe's answer has a limit.
+REPORTED_PLACES_MAX = 20
 # A younger file may be work in progress. This is less than the timer's period, so the second search reports a file.
 SETTLED_S = 240
 # What a container writes in its first seconds, such as settings and assets, it writes again at every start.
@@ -107,6 +110,11 @@ def name_place(path: PurePosixPath, settings: SearchSettings) -> str:
     return str(next((each for each in candidates if each not in taken_paths), path))
 
 
+def digest_path(path: PurePosixPath) -> str:
+    """Return a short name for a path. Thousands of long ones would fill /run."""
+    return sha256(bytes(path)).hexdigest()
+
+
 def main(settings: SearchSettings) -> None:
     """Write the report. Raises HostError."""
     trees = [SearchedTree(Path(settings.home), PurePosixPath(settings.home))]
@@ -115,14 +123,14 @@ def main(settings: SearchSettings) -> None:
     times_file = Path(f"{settings.report}.seen")
     former_times_s = records.read_or(dict[str, float], times_file, {})
     times_s = {
-        str(path): min(changed_s, former_times_s.get(str(path), time.time()))
+        path: min(changed_s, former_times_s.get(digest_path(path), time.time()))
         for tree in trees
         for path, changed_s in find_data(tree, settings)
     }
     settled_paths = (path for path, time_s in times_s.items() if time_s <= time.time() - SETTLED_S)
-    places = sorted({name_place(PurePosixPath(path), settings) for path in settled_paths})
-    records.write(times_file, times_s, 0o600)
-    records.write(Path(settings.report), {"places": places}, 0o600)
+    places = sorted({name_place(path, settings) for path in settled_paths})
+    records.write(times_file, {digest_path(path): time_s for path, time_s in times_s.items()}, 0o600)
+    records.write(Path(settings.report), {"places": places[:REPORTED_PLACES_MAX]}, 0o600)
 
 
 if __name__ == "__main__":
