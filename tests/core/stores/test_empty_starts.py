@@ -182,6 +182,24 @@ def test_a_survivor_continues_and_grows_again():
     assert not list(grown.find_problems())
 
 
+BUCKET = "backup: {to: [{s3: {endpoint: s3.test, bucket: far, access_key: K, secret_key: s3.key}}]}"
+
+
+@pytest.mark.slow
+def test_new_servers_after_a_fire_may_have_other_names_and_addresses():
+    def is_refused(*layers: str, options: str = "files: [up]", name: str = "app") -> bool:
+        old = file(app(options), DB, CACHE, FILES, *layers)
+        new = file(app(options, name), DB, CACHE, FILES, *layers, hosts="xyz").replace("10.5.", "10.6.")
+        return bool(list(compare(old, new, layout=None).find_problems()))
+
+    assert not is_refused(BUCKET)
+    assert is_refused(), "nothing would bring the data back"
+    assert is_refused(BUCKET, name="shop")
+    assert is_refused(BUCKET, options="files: [up, own], local: [own]"), "only a host of the same name gets those"
+    moved = (file(app(), f"database: {{hosts: [{host}]}}", BUCKET) for host in "ab")
+    assert list(compare(*moved, layout=None).find_problems()), "after `remove`, the old servers still have the data"
+
+
 class Unsettled(Settled):
     """A server that lacks the variables of each application until an apply has written them."""
 

@@ -73,6 +73,12 @@ class StoreComparison:
         """The stores of the design."""
         return stores_of(self.design)
 
+    @cached_property
+    def _has_lost_servers(self) -> bool:
+        """Whether this is a repair, or the start of only new servers, which get the data from off-site backups."""
+        has_old_host = any(_has_host(self.design.spec.hosts, host) for old in self.recorded for host in old.hosts)
+        return self.is_in_repair or (not self.layout and not has_old_host and bool(self.design.state_copies()))
+
     def find_problems(self) -> Iterator[Problem]:
         """Yield a problem for each application that would start on empty data without the file's consent."""
         refused = (new for new in self.wanted if self._left_for(new) and not self._is_accepted(new))
@@ -141,7 +147,7 @@ class StoreComparison:
         if old.is_local:
             return bool(new.own_path) and _are_nested(old.place, new.own_path) and self._keeps_hosts(new, old)
         # The members of a running server copy their data to its new hosts.
-        is_copied = self.is_in_repair or (self.layout is not None and new.server in self.layout.copies)
+        is_copied = self._has_lost_servers or (self.layout is not None and new.server in self.layout.copies)
         has_same_hosts = not old.hosts or any(_has_host(new.hosts, host) for host in old.hosts)
         return new.place == old.place and (is_copied or has_same_hosts)
 
