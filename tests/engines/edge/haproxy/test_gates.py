@@ -1,6 +1,7 @@
 """The gate's real code decides for imitated applications and visitors, in virtual time."""
 
 from functools import partial
+from itertools import product
 
 import pytest
 
@@ -198,6 +199,19 @@ def test_writes_that_wait_for_a_new_leader_are_no_slow_page():
     site.run(70)
     assert {visit.outcome for visit in site.visits} == {"served"}
     assert max(visit.took_s for visit in site.between("order", 31, 50)) < 0.5
+
+
+def test_thousands_of_paths_make_few_lines():
+    """Each admission looks at every line, and HAProxy's watchdog ends a process that is busy for seconds."""
+    site = Model(size=1)
+    for letters in product("abcdefghijkl", repeat=3):
+        for _ in range(2):
+            site.send("flood", "/" + "".join(letters), 0.001)
+    lane = site.edge_gates[0].quick
+    assert lane.waiting > 3000
+    assert len(list(lane.lines)) < 110
+    site.run(20)
+    assert (lane.waiting, lane.line_count) == (0, 0)
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -661,6 +661,8 @@ do
   -- Under overload, a line has work for LINE_MS, and its requests wait for WAIT_MS by their class.
   local LINE_MS, WAIT_MS = 1000, { 8000, 8000, 8000, 2000, 2000, 2000 }
   local MAX_WAIT_MS, MAX_WAITING = 10000, 4096
+  -- Each admission looks at every line. Beyond this many, those of a class share one.
+  local MAX_LINES = 100
   -- The requests that one pass or one address may have in a better class at once: a quarter of the places, within these.
   local MIN_CLAIMS, MAX_CLAIMS = 3, 6
   -- A line for URLs that others have asked for gets this many times the places of another.
@@ -675,7 +677,7 @@ do
 
   -- present: the requests that wait or have a place, by class and by holder. held: the places by line and by instance.
   local function new_lane()
-    local lane = { taken = 0, waiting = 0, lines = {}, present = {}, held = {}, turn = 0 }
+    local lane = { taken = 0, waiting = 0, lines = {}, line_count = 0, present = {}, held = {}, turn = 0 }
     -- demand: the places that the present arrivals need. rate: the most admissions lately, for each millisecond.
     lane.arrived_ms, lane.admitted, lane.demand, lane.rate, lane.surplus = 0, 0, 0, 0, 0
     return lane
@@ -821,6 +823,9 @@ do
     request.lane = lane
     request.class, request.holder = classify(lane, request)
     request.line = line_name(request)
+    if lane.line_count >= MAX_LINES and not lane.lines[request.line] then
+      request.line = request.class .. " others"
+    end
     count_present(request, 1)
     lane.arrived_ms = lane.arrived_ms + (request.route.usual_ms or CHEAP_MS)
     lane.demand = math.max(lane.demand, lane.arrived_ms / LINE_MS)
@@ -832,6 +837,7 @@ do
       refuse(request)
     else
       local line = lane.lines[request.line] or { first = 1, last = 0 }
+      lane.line_count = lane.line_count + (line.last == 0 and 1 or 0)
       line.last, lane.waiting, lane.lines[request.line] = line.last + 1, lane.waiting + 1, line
       line[line.last] = request
     end
@@ -841,7 +847,9 @@ do
     local line = lane.lines[name]
     local request = line[line.first]
     line[line.first], line.first, lane.waiting = nil, line.first + 1, lane.waiting - 1
-    lane.lines[name] = line.first <= line.last and line or nil
+    if line.first > line.last then
+      lane.lines[name], lane.line_count = nil, lane.line_count - 1
+    end
     return request
   end
 
