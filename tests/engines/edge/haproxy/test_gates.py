@@ -214,6 +214,27 @@ def test_thousands_of_paths_make_few_lines():
     assert (lane.waiting, lane.line_count) == (0, 0)
 
 
+@pytest.mark.parametrize("fixed", [None, 5])
+@pytest.mark.parametrize("pause_s", [5, 18])
+def test_the_backlog_of_a_pause_is_worked_off(fixed, pause_s):
+    site = Site("workers", fixed=fixed, seed=1)
+    site.pages(0, 100, 0.5)
+    site.at(30, lambda: setattr(site, "paused_until_s", 30 + pause_s))
+    site.run(130)
+    assert "refused" not in {visit.outcome for visit in site.visits}
+    assert not fixed or site.most_in_flight == fixed
+
+
+@pytest.mark.parametrize("fixed", [None, 5])
+def test_a_pause_lets_no_crowd_in(fixed):
+    site = Site("workers", fixed=fixed)
+    site.pages(0, 42, 0.4)
+    site.pages(42, 70, 3)
+    site.at(40, lambda: setattr(site, "paused_until_s", 52))
+    site.run(90)
+    assert site.use(57, 70) >= 0.9
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_every_request_is_decided_and_leaves_nothing_behind(seed):
     site = Model(("workers", "processors", "database")[seed % 3], fixed=(None, 0.3)[seed == 5], seed=seed)

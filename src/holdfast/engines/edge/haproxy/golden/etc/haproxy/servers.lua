@@ -383,6 +383,8 @@ do
   local FULL_MS, WARY_MS = 3000, 20000
   -- A crowd is this many times the highest demand that was served promptly within about CALM_MEMORY_MS.
   local CROWD_FACTOR, CALM_MEMORY_MS, CALM_SECONDS = 1.1, 600000, 5
+  -- An ordinary second exceeds that now and then, but hardly ever this.
+  local CLEAR_CROWD_FACTOR = 1.75
   -- A free worker answers a probe within this much more than its best time.
   local PROBE_SLACK_MS, PROBE_BLOCKED_MS = 50, 1000
   -- Probes do not see a queue at the database. So they lead only this far beyond what responses have shown to work.
@@ -403,6 +405,7 @@ do
     -- slowdown_ms: how much longer than usual all requests take for a reason that fewer requests do not cure.
     gate.slowdown_ms, gate.proven, gate.late_share = 0, 0, 0
     gate.calm_demand, gate.calm_demands, gate.answered_ms, gate.started_ms = 0, {}, NEVER, NEVER
+    gate.caught_up_ms = NEVER
     gate.overtaken_ms, gate.harmed_ms, gate.stepped_ms, gate.late_probe_ms = NEVER, NEVER, NEVER, NEVER
     gate.quick.limit, gate.quick.full_ms, gate.quick.working = fixed or FIRST_PLACES, NEVER, 1
     gate.slow.limit, gate.slow.full_ms = MIN_PLACES, NEVER
@@ -418,10 +421,25 @@ do
     end
   end
 
+  -- `request` is overdue. If nothing was answered since it began, the application pauses, as when it moves.
+  function limits.note_overdue(gate, request)
+    if gate.answered_ms <= request.admitted_ms then
+      gate.paused_ms = gate.paused_ms or request.admitted_ms
+    end
+  end
+
+  -- After a pause, an application has as long again for the backlog, unless there clearly is a crowd.
+  function limits.is_catching_up(gate, now)
+    local is_after_pause = gate.paused_ms ~= nil or now < gate.caught_up_ms
+    return is_after_pause and gate.quick.demand <= CLEAR_CROWD_FACTOR * gate.calm_demand
+  end
+
   function limits.is_full(gate, lane, now)
     -- An application that has not answered lately hangs, and one that has just begun to is starting.
     local is_running = now - gate.answered_ms < WARY_MS and now - gate.started_ms > FULL_MS
-    return gate.fixed ~= nil or is_running and now - lane.full_ms < FULL_MS
+    local is_full = gate.fixed ~= nil or is_running and now - lane.full_ms < FULL_MS
+    -- Slow requests that take all workers look like a pause too.
+    return is_full and not (lane == gate.quick and limits.is_catching_up(gate, now))
   end
 
   function limits.is_wary(gate, now)
@@ -454,6 +472,9 @@ do
       return
     end
     gate.started_ms = now - gate.answered_ms < WARY_MS and gate.started_ms or now
+    if gate.paused_ms then
+      gate.caught_up_ms, gate.paused_ms = now + math.min(now - gate.paused_ms, WARY_MS), nil
+    end
     route.long_streak, request.duration_ms, gate.answered_ms = 0, duration_ms, now
     if request.lane == gate.quick and routes.is_known(route) and not request.is_first then
       table.insert(gate.window.samples, request)
@@ -661,6 +682,8 @@ do
   -- Under overload, a line has work for LINE_MS, and its requests wait for WAIT_MS by their class.
   local LINE_MS, WAIT_MS = 1000, { 8000, 8000, 8000, 2000, 2000, 2000 }
   local MAX_WAIT_MS, MAX_WAITING = 10000, 4096
+  -- A fixed limit holds during a pause too, so requests wait for as long as a single instance may take to move.
+  local PAUSE_WAIT_MS = 45000
   -- Each admission looks at every line. Beyond this many, those of a class share one.
   local MAX_LINES = 100
   -- The requests that one pass or one address may have in a better class at once: a quarter of the places, within these.
@@ -927,6 +950,9 @@ do
         route.oldest_ms = math.max(route.oldest_ms or 0, age_ms)
       end
       local is_overdue = is_slow(route) or age_ms > SLOW_MS + (route.usual_ms or 0) + gate.slowdown_ms
+      if is_overdue and route.usual_ms and not is_slow(route) then
+        limits.note_overdue(gate, request)
+      end
       if request.lane == gate.quick and not gate.fixed and is_overdue or now > request.deadline_ms then
         overdue[#overdue + 1] = request
       end
@@ -949,12 +975,13 @@ do
 
   local function review_lines(gate, lane, now)
     local is_full, is_overloaded_now = limits.is_full(gate, lane, now), is_overloaded(gate, lane, now)
+    local max_wait_ms = gate.fixed and limits.is_catching_up(gate, now) and PAUSE_WAIT_MS or MAX_WAIT_MS
     for name, line in pairs(lane.lines) do
-      local wait_ms = is_overloaded_now and WAIT_MS[line[line.first].class] or MAX_WAIT_MS
+      local wait_ms = is_overloaded_now and WAIT_MS[line[line.first].class] or max_wait_ms
       while line[line.first] and now - line[line.first].arrived_ms > wait_ms do
         local request = take_first(lane, name)
         -- Nobody is turned away from an application that only pauses or hangs.
-        if is_full or request.has_left then
+        if is_full or gate.fixed or request.has_left then
           refuse(request)
         else
           admit(gate, request, now)
