@@ -235,6 +235,16 @@ def test_a_pause_lets_no_crowd_in(fixed):
     assert site.use(57, 70) >= 0.9
 
 
+@pytest.mark.parametrize(("rate", "sigma", "pause_s"), [(0.5, 1, 0), (20, 0.3, 1)])
+def test_long_polls_are_not_blamed_for_a_few_late_pages(rate, sigma, pause_s):
+    site = Model(size=10**6)
+    site.arrivals(0, 300, rate, lambda _: site.send("page", "/", site.vary(0.2, sigma)))
+    site.arrivals(0, 300, 2, lambda _: site.send("poll", "/poll", 0, idle_s=site.random.uniform(5, 25)))
+    site.at(100, lambda: setattr(site, "paused_until_s", 100 + pause_s))
+    site.run(340)
+    assert {visit.outcome for visit in site.visits} == {"served"}
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_every_request_is_decided_and_leaves_nothing_behind(seed):
     site = Model(("workers", "processors", "database")[seed % 3], fixed=(None, 0.3)[seed == 5], seed=seed)

@@ -393,6 +393,9 @@ do
   local ASYNCHRONOUS_PLACES = 24
   -- Once slow requests have done harm, they get one more place in each STEP_MS, until HARM_MEMORY_MS is over.
   local STEP_MS, HARM_MEMORY_MS = 5000, 120000
+  -- Any site has late responses. Slow requests are blamed for MIN_SAMPLES in a row. Those must also span HICCUP_MS,
+  -- unless there are over USUAL_FACTOR times as many slow requests as on average within about USUAL_MEMORY_MS.
+  local HICCUP_MS, USUAL_FACTOR, USUAL_MEMORY_MS = 2000, 1.5, 20000
   local NEVER = -math.huge
 
   local function new_window(now)
@@ -408,7 +411,7 @@ do
     gate.caught_up_ms = NEVER
     gate.overtaken_ms, gate.harmed_ms, gate.stepped_ms, gate.late_probe_ms = NEVER, NEVER, NEVER, NEVER
     gate.quick.limit, gate.quick.full_ms, gate.quick.working = fixed or FIRST_PLACES, NEVER, 1
-    gate.slow.limit, gate.slow.full_ms = MIN_PLACES, NEVER
+    gate.slow.limit, gate.slow.full_ms, gate.slow.usual = MIN_PLACES, NEVER, 0
   end
 
   function limits.count_instances(gate, count)
@@ -456,6 +459,7 @@ do
     table.insert(gate.calm_demands, gate.quick.demand)
     local confirmed = #gate.calm_demands > CALM_SECONDS and table.remove(gate.calm_demands, 1) or 0
     gate.calm_demand = math.max(confirmed, gate.calm_demand * math.exp(-elapsed_ms / CALM_MEMORY_MS))
+    gate.slow.usual = gate.slow.taken + (gate.slow.usual - gate.slow.taken) * math.exp(-elapsed_ms / USUAL_MEMORY_MS)
   end
 
   function limits.is_crowd(gate)
@@ -484,10 +488,21 @@ do
     end
   end
 
-  -- Quick requests suffer, so slow ones get a third of the workers. Beside a crowd they may be harmless long polls: they
-  -- then keep their places, unless a probe has found the workers taken.
-  function limits.restrain_slow(gate, now)
-    local slow = gate.slow
+  local function is_hiccup(gate, now)
+    local streak, is_usual = gate.late_streak, gate.slow.taken <= USUAL_FACTOR * gate.slow.usual
+    local is_brief = streak.count < MIN_SAMPLES or is_usual and now - streak.began_ms < HICCUP_MS
+    local is_suspect = now - gate.harmed_ms < HARM_MEMORY_MS or now - gate.late_probe_ms < WARY_MS
+    return is_brief and gate.quick.waiting == 0 and not is_suspect
+  end
+
+  -- `count` quick requests have suffered since `since_ms`, so slow ones get a third of the workers. Beside a crowd they
+  -- may be harmless long polls: they then keep their places, unless a probe has found the workers taken.
+  function limits.restrain_slow(gate, count, since_ms, now)
+    local slow, streak = gate.slow, gate.late_streak or { began_ms = since_ms, count = 0 }
+    gate.late_streak, streak.count = streak, streak.count + count
+    if is_hiccup(gate, now) then
+      return
+    end
     local may_be_harmless = gate.is_asynchronous or limits.is_crowd(gate) and now - gate.late_probe_ms > WARY_MS
     if slow.taken > 0 and not may_be_harmless and not gate.is_disturbed then
       slow.limit = math.max(1, math.min(slow.limit, (slow.taken + gate.quick.working) / 3))
@@ -589,7 +604,9 @@ do
     local fitting = means.company * (means.usual_ms + means.target_ms) / means.duration_ms
     if is_late or is_delayed and quick.waiting > 0 then
       quick.full_ms = now
-      limits.restrain_slow(gate, now)
+      limits.restrain_slow(gate, #samples, now, now)
+    elseif not is_delayed then
+      gate.late_streak = nil
     end
     if means.delay_ms > means.target_ms / 4 then
       follow_trend(gate, samples, elapsed_ms, now)
@@ -963,7 +980,7 @@ do
       if request.is_long then
         routes.note_long(request.route, 2 * SLOW_MS)
       elseif request.route.usual_ms and not is_slow(request.route) then
-        limits.restrain_slow(gate, now)
+        limits.restrain_slow(gate, 1, request.admitted_ms, now)
       end
       if is_slow(request.route) and now <= request.deadline_ms then
         request.lane = gate.slow
