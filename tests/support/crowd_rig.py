@@ -11,7 +11,7 @@ import aiohttp
 
 from holdfast.core.contract.member import Member
 from holdfast.core.contract.parts import Certificate
-from holdfast.core.design.design import make_design
+from holdfast.core.design.design import Design, make_design
 from holdfast.host.waiting import holds_within
 from holdfast.state import authority
 from tests.support.cluster_files import build_spec
@@ -45,7 +45,7 @@ EVENT_LOOP = """
 const waiting = [];
 let free = 4;
 const next = () => { while (free && waiting.length) { free--; waiting.shift()(); } };
-require("http").createServer((request, response) => {
+const server = require("http").createServer((request, response) => {
     const url = new URL(request.url, "http://site"), ms = 1000 * url.searchParams.get("s");
     if (url.pathname == "/stream") return response.write("begun");
     if (url.pathname == "/crash") return request.socket.destroy();
@@ -54,6 +54,7 @@ require("http").createServer((request, response) => {
     waiting.push(() => setTimeout(() => { response.end("ok"); free++; next(); }, ms));
     next();
 }).listen(8000, process.argv[2], 4096);
+process.on("SIGTERM", () => server.close());
 """
 COMMANDS = {
     "blocking": ("gunicorn", "--workers=4", "--chdir=/web", "--bind=ADDRESS:8000", "blocking"),
@@ -117,13 +118,14 @@ def _is_up(rig: Rig, address: str, port: int) -> bool:
     return True
 
 
+def design_with(options: str) -> Design:
+    return make_design(build_spec(SPEC.replace("OPTIONS", options)))
+
+
 @contextmanager
 def running_site(folder: Path, application: str, options: str = "") -> Iterator[Rig]:
     """Yield a rig whose application is one of `COMMANDS`."""
-    design, root = (
-        make_design(build_spec(SPEC.replace("OPTIONS", options))),
-        authority.new_authority("shop", authority.now()),
-    )
+    design, root = design_with(options), authority.new_authority("shop", authority.now())
     values = make_values(
         design, root, authority.issue_certificate(root, Certificate("a", "a", dns=("a",)), authority.now())
     )

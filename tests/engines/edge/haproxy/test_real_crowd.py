@@ -8,17 +8,19 @@ import time
 
 import pytest
 
-from tests.support.crowd_rig import running_site, visit
+from holdfast.core.contract.member import Member
+from holdfast.engines.edge.haproxy.web import drain_host
+from tests.support.crowd_rig import design_with, running_site, visit
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="a rig needs root")]
 
 CAPACITY, PAGE = 60, "?s=0.2"
 BROWSER = {"Accept": "text/html,*/*"}
-SHOW_STAT = """
-import socket
+ADMIN = """
+import socket, sys
 connection = socket.socket(socket.AF_UNIX)
 connection.connect("/run/haproxy/admin.sock")
-connection.sendall(b"show stat\\n")
+connection.sendall(sys.argv[1].encode() + b"\\n")
 print(connection.makefile().read())
 """
 
@@ -150,7 +152,9 @@ def test_the_order_of_those_who_wait(site):
 @on(("blocking", "concurrency: 30"))
 def test_a_busy_instance_stays_in_use_and_a_frozen_one_does_not(site):
     def is_out(host):
-        return re.search(f"^web_app,{host},.*,MAINT,", site.run("python3", "-c", SHOW_STAT).stdout, re.MULTILINE)
+        return re.search(
+            f"^web_app,{host},.*,MAINT,", site.run("python3", "-c", ADMIN, "show stat").stdout, re.MULTILINE
+        )
 
     async def story(visitors):
         # So many requests make every health check wait for 1.5 s.
@@ -161,6 +165,22 @@ def test_a_busy_instance_stays_in_use_and_a_frozen_one_does_not(site):
         os.killpg(site.processes["app b"].pid, signal.SIGSTOP)
         await pages(visitors, 0.2, 3)
         assert is_out("b")
+
+    visit(site, story)
+
+
+@on(("event loop",))
+def test_a_drained_host_finishes_its_requests_although_it_refuses_checks(site):
+    design = design_with("")
+    commands = drain_host(design.contexts[Member("haproxy", "a")]).drain_argv[-1]
+
+    async def story(visitors):
+        requests = asyncio.gather(*(visitors.ask("/?s=15", "POST", 20, Cookie="a=1") for _ in range(9)))
+        await asyncio.sleep(2)
+        assert re.search("^web_app,a,0,0,[1-9]", site.run("python3", "-c", ADMIN, "show stat").stdout, re.MULTILINE)
+        site.run("python3", "-c", ADMIN, commands)
+        site.processes["app a"].terminate()
+        assert share_served(await requests, 20) == 1
 
     visit(site, story)
 

@@ -152,14 +152,14 @@ def drain_host(context: Context) -> Drain | None:
     Requests in progress continue. `web.cfg.j2` defines two health checks for each local application, named "first"
     and "second". The drain disables both, so that this host reports the application as down to the edge hosts.
     """
-    checks = [
-        f"here_{application.name}/{check_name}"
-        for application in applications(context)
-        if application.local_server
-        for check_name in ("first", "second")
-    ]
+    names = [application.name for application in applications(context) if application.local_server]
 
-    def set_state_command(state: str) -> tuple[str, ...]:
-        return ("sh", "-c", _ADMIN_SCRIPT, "; ".join(f"set server {check} state {state}" for check in checks))
+    def admin_command(state: str, hang_check: str) -> tuple[str, ...]:
+        commands = [
+            f"set server here_{name}/{check} state {state}" for name in names for check in ("first", "second")
+        ]
+        # A server that is stopping refuses checks while it finishes its requests, and does not hang.
+        commands += [f"{hang_check} health hang_{name}/only" for name in names]
+        return ("sh", "-c", _ADMIN_SCRIPT, "; ".join(commands))
 
-    return Drain(set_state_command("maint"), set_state_command("ready")) if checks else None
+    return Drain(admin_command("maint", "disable"), admin_command("ready", "enable")) if names else None
