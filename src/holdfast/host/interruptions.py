@@ -7,9 +7,10 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.core.contract.hooks.running_work import SHOWN_FOR_S
 from holdfast.host import collectors, files
 
+# How long `holdfast status` names work that was cut. A patch on Friday night must still be reported on Monday.
+SHOWN_FOR_S = 3 * 86400
 # Has a folder for each application, with the newest note about each subject.
 FOLDER = Path("/var/lib/holdfast/interrupted")
 # Ends the subject of a note that only commands show. Every restart closes idle WebSockets, which is worth no alert.
