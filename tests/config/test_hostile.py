@@ -197,7 +197,7 @@ def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str
     elif (
         path[:1] in (("layers",), ("hosts",))
         and "domains" not in path
-        and path[-1] not in ("durability", "vip", "plain_http", "certificate", "heartbeat")
+        and path[-1] not in ("durability", "vip", "plain_http", "certificate", "heartbeat", "waiting_page")
     ):
         assert shape(design) == base_shape(with_acme=bool(text) and path[-1] == "acme", with_files=path[1] == "files")
 

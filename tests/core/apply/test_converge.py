@@ -23,6 +23,8 @@ from holdfast.state.history import past_runs
 from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec
 
+WEB_WEIGHT = "file:/etc/systemd/system/web.service.d/cpu.conf"
+
 
 @pytest.fixture
 def lab(tmp_path: Path) -> Lab:
@@ -30,7 +32,7 @@ def lab(tmp_path: Path) -> Lab:
 
 
 def test_a_second_run_changes_nothing(lab: Lab) -> None:
-    assert len(lab.plan().changes) == 3 * 6 + 2
+    assert len(lab.plan().changes) == 3 * 7 + 3
     lab.apply()
     assert lab.plan().is_empty
     assert [run.result for run in past_runs(lab.file)] == ["done"]
@@ -124,7 +126,7 @@ def test_an_interrupted_apply_goes_on_where_it_stopped(lab: Lab) -> None:
         lab.apply()
     lab.machines["b"].fails_at = ""
     left = {change.key for change in lab.plan().changes if change.member.name == "store@b"}
-    assert left == {"unit:store.service", "step:seed"}
+    assert left == {"unit:store.service", "step:seed", "file:/etc/systemd/system/store.service.d/cpu.conf"}
     lab.apply()
     assert lab.plan().is_empty
 
@@ -148,7 +150,7 @@ def test_drift_is_told_from_design_changes(lab: Lab) -> None:
 def test_what_the_design_gave_up_is_removed(lab: Lab) -> None:
     lab.apply(spec(edge=("a", "b")))
     gone = {change.key: change.action for change in lab.plan(spec(edge=("a",))).changes}
-    assert gone == {"file:/etc/web.conf": "-", "unit:web.service": "-"}
+    assert gone == {"file:/etc/web.conf": "-", WEB_WEIGHT: "-", "unit:web.service": "-"}
     lab.apply(spec(edge=("a",)))
     assert "/etc/web.conf" not in lab.machines["b"].files
     assert "web.service" not in lab.machines["b"].running
@@ -159,7 +161,7 @@ def test_a_given_up_file_that_was_changed_by_hand_is_left_alone(lab: Lab) -> Non
     lab.apply(spec(edge=("a", "b")))
     lab.machines["b"].files["/etc/web.conf"] = "precious"
     plan = lab.plan(spec(edge=("a",)))
-    assert [change.key for change in plan.changes] == ["unit:web.service"]
+    assert [change.key for change in plan.changes] == [WEB_WEIGHT, "unit:web.service"]
     assert "b: /etc/web.conf is no longer in the design but was changed by hand" in plan.notes[0]
     lab.apply(spec(edge=("a",)))
     assert lab.machines["b"].files["/etc/web.conf"] == "precious"
