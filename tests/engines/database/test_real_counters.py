@@ -94,12 +94,14 @@ def test_postgres_continues_exactly_where_it_can_and_else_by_the_margin(leader: 
     leader.ask("TRUNCATE emptied RESTART IDENTITY; INSERT INTO emptied SELECT FROM generate_series(1, 7)")
     marks = merge_marks({}, postgres.read_all_counters(leader.sql), are_final=True)
 
-    postgres.advance_all(restored.sql, postgres.decode_marks(postgres.encode_marks(marks, "one"), "one"))
+    postgres.advance_all(
+        restored.sql, postgres.decode_marks(postgres.encode_marks(marks, "one"), "one"), is_isolated=True
+    )
     expected = {"plain_id_seq": 81, hostile: 81, "narrow_id_seq": 81, "down": -401, "ring": 3, "cached": 101}
     expected |= {"unused": 500, "emptied_id_seq": MARGIN + 8, "dropped_id_seq": MARGIN + 1, "widened_id_seq": 3277}
     assert {name: restored.next_value(name) for name in expected} == expected
 
-    postgres.advance_all(unknown.sql, {})
+    postgres.advance_all(unknown.sql, {}, is_isolated=True)
     expected = {"plain_id_seq": MARGIN + 1, "narrow_id_seq": 3277, "down": -5 * MARGIN - 1, "unused": MARGIN + 500}
     expected |= {"wide": 3277, "digits": 1000, "parted_id_seq": 501}
     assert {name: unknown.next_value(name) for name in expected} == expected

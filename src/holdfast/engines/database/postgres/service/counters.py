@@ -24,6 +24,7 @@ MAX_SAVED_BYTES = 700_000
 # Only a query by name shows the value of an unused sequence. If the owner puts a view in its place meanwhile, the
 # server refuses to run the view. It does run the functions in a table's indexes, so where clients can connect, the
 # script must run as the owner. The names stay in the database's own encoding, which may have no conversion.
+BY_NAME_QUERY = "SELECT %L, last_value, is_called FROM %s"
 READ_SCRIPT = rf"""
 SET restrict_nonsystem_relation_kind = 'view, foreign-table'; SET lock_timeout = '30s';
 SET search_path = ''; SET quote_all_identifiers = off;
@@ -44,17 +45,21 @@ WITH {SEQUENCE_COLUMNS}, column_limits (sequence, highest) AS (
         substring(pg_get_expr(relpartbound, inhrelid) FROM $$ TO \('?(\d+)'?\)$$) AS bound
     GROUP BY sequence, relation
 ), limits AS (SELECT sequence, min(highest) AS highest FROM column_limits GROUP BY sequence)
-SELECT format('SELECT %L, last_value, is_called FROM %s', concat_ws('|',
+SELECT format('{BY_NAME_QUERY}', concat_ws('|',
     encode(convert_to(seqrelid::regclass::text, getdatabaseencoding()), 'hex'), seqrelid,
     CASE relpersistence WHEN 'p' THEN relfilenode::text ELSE '' END, seqincrement,
     CASE WHEN seqincrement > 0 THEN least(seqmax, highest) ELSE greatest(seqmin, -highest) END, seqcycle),
-    seqrelid::regclass)
+    seqrelid::regclass, seqrelid)
 FROM pg_sequence JOIN pg_class ON oid = seqrelid LEFT JOIN limits ON sequence = seqrelid
 WHERE relpersistence <> 't' AND has_schema_privilege(relnamespace, 'USAGE')
     AND has_sequence_privilege(seqrelid, 'SELECT') \gexec
 """  # noqa: S608
 # No replica is waited for: one that gets any later commit gets this one first.
 SET_PREFIX = "SET synchronous_commit = local; SET lock_timeout = '30s';\n"
+# The superuser's script where clients can connect. It reads by OID, which uses up one value of an unused sequence.
+LIVE_READ_SCRIPT = SET_PREFIX + READ_SCRIPT.replace(
+    BY_NAME_QUERY, "SELECT %L, coalesce(pg_sequence_last_value(%3$L), nextval(%3$L)), true"
+)
 SET_SQL = """SELECT count(setval(seqrelid, least(greatest(used, seqmin), seqmax)))
 FROM (VALUES {}) AS counters (sequence, used) JOIN pg_sequence ON seqrelid = sequence::oid;
 """
@@ -93,10 +98,10 @@ def list_databases(run_sql: RunSql) -> list[str]:
     return run_sql("postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} AND {NO_TEMPLATE}").splitlines()  # noqa: S608
 
 
-def read_counters(run_sql: RunSql, database: str) -> dict[int, Counter]:
+def read_counters(run_sql: RunSql, database: str, script: str = READ_SCRIPT) -> dict[int, Counter]:
     """Return a database's sequences, by OID. Raises HostError."""
     counters = {}
-    for line in run_sql(database, READ_SCRIPT).splitlines():
+    for line in run_sql(database, script).splitlines():
         hex_name, oid, file, step, last, cycles, value, is_called = line.split("|")
         name = f"{database}.{bytes.fromhex(hex_name).decode(errors='backslashreplace')}"
         used = int(value) if is_called == "t" else int(value) - int(step)
@@ -126,10 +131,14 @@ def advance(
     return list(advanced.values())
 
 
-def advance_all(run_sql: RunSql, marks: Marks, margin_count: int = 1) -> Marks:
-    """Advance the sequences of all databases past the lost ids, and return the new marks. Raises HostError."""
+def advance_all(run_sql: RunSql, marks: Marks, margin_count: int = 1, *, is_isolated: bool = False) -> Marks:
+    """Advance the sequences of all databases past the lost ids, and return the new marks. Raises HostError.
+
+    ``is_isolated`` means that no client can connect, so that it is safe to read the sequences by name.
+    """
+    read_script = READ_SCRIPT if is_isolated else LIVE_READ_SCRIPT
     counters: list[Counter] = []
     for database in list_databases(run_sql):
-        counters += advance(run_sql, database, read_counters(run_sql, database), marks, margin_count)
+        counters += advance(run_sql, database, read_counters(run_sql, database, read_script), marks, margin_count)
     print(f"{len(counters)} sequences continue after the ids that were given out", flush=True)
     return merge_marks(marks, counters)

@@ -108,7 +108,7 @@ class Recovery:
     private_dir: Path
     archive_program: str
     parameters: Mapping[str, str] = field(default_factory=dict)
-    advance_counters: Callable[[RunSql], object] = field(default=lambda run_sql: advance_all(run_sql, {}))
+    advance_counters: Callable[[RunSql], object] = field(default=partial(advance_all, marks={}, is_isolated=True))
 
     def run(self, *target: str, up_to_gap: bool = False, record: RestoreRecord | None = None) -> str:
         """Restore a backup, replay WAL up to a recovery target, and check that every database opens.

@@ -241,7 +241,7 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
     new_marks = dict(marks)
 
     def advance_counters(run_sql: RunSql) -> None:
-        new_marks.update(advance_all(run_sql, marks))
+        new_marks.update(advance_all(run_sql, marks, is_isolated=True))
 
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
