@@ -107,33 +107,30 @@ def test_a_site_takes_over_only_when_nothing_can_be_lost(
 
 
 @pytest.mark.parametrize(
-    ("config", "leader", "is_lost", "margin_counts"),
+    ("config", "own", "is_lost", "margin_counts"),
     [
-        pytest.param({"standby_cluster": {"host": "10.6.0.1"}}, "a", True, [1], id="it has followed"),
-        pytest.param(STANDBY, "a", True, [2], id="it was fenced"),
-        pytest.param(WRITING, "", True, [2], id="it was off"),
-        pytest.param(WRITING, "a", True, [], id="it is writing already"),
-        pytest.param(STANDBY, "a", False, [], id="a planned switch"),
+        pytest.param({"standby_cluster": {"host": "10.6.0.1"}}, REPLICA, True, [1], id="it has followed"),
+        pytest.param(STANDBY, REPLICA, True, [2], id="it was fenced"),
+        pytest.param(WRITING, None, True, [2], id="it was off"),
+        pytest.param(WRITING, WRITER, True, [], id="it is writing already"),
+        pytest.param(STANDBY, REPLICA, False, [], id="a planned switch"),
     ],
 )
 def test_sequences_are_advanced_once_after_a_lost_site(
     north: North,
     monkeypatch: pytest.MonkeyPatch,
     config: dict[str, Any],
-    leader: str,
+    own: Report | None,
     is_lost: bool,
     margin_counts: list[int],
 ) -> None:
     advanced, term = [], replace(OURS, lost=is_lost)
     monkeypatch.setattr(site, "advance_all", lambda _sql, _marks, count: advanced.append(count))
-    north.dcs.keys = {"config": json.dumps(config)} | ({"leader": leader} if leader else {})
+    north.has(config, "a")
     for _ in range(2):
-        north.step(term, REPLICA, FENCED)
+        north.step(term, own, FENCED)
     assert (north.follows, "margins_due" in north.dcs.all()["config"]) == ("", bool(margin_counts))
-    north.dcs.change({"leader": "a"})
     north.step(term, WRITER)
-    if margin_counts:
-        north.dcs.change({}, delete=["leader"])
     north.step(term, REPLICA)
     assert (advanced, "margins_due" in north.dcs.all()["config"]) == (margin_counts, False)
 

@@ -16,6 +16,7 @@ import json
 import os
 import sys
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -119,7 +120,7 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     config_json, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
     is_standby = STANDBY_KEY in json.loads(config_json or "{}")
     if view.term.site == member.site:
-        if note_lost_site(facts, view.term):
+        if note_lost_site(facts, view.term, (own_report, *view.reports(member.layer, member.local_hosts).values())):
             return False
         if is_standby and view.in_charge and own_report:
             take_over(member, view, own_report, config_json)
@@ -151,7 +152,7 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     return leader != facts.name or PatroniApi(facts.url, facts.tls).request("/patroni")["role"] == "standby_leader"
 
 
-def note_lost_site(facts: MemberFacts, term: Term) -> bool:
+def note_lost_site(facts: MemberFacts, term: Term, local_reports: Iterable[Report | None]) -> bool:
     """Before this site writes in a term that began with a loss, record that its sequences must be advanced.
 
     Returns whether that record was missing. Raises DcsError.
@@ -159,10 +160,14 @@ def note_lost_site(facts: MemberFacts, term: Term) -> bool:
     if not term.lost:
         return False
     dcs = Dcs(facts)
-    keys = dcs.read_keys(CONFIG, LEADER, ADVANCED_TERM)
+    keys = dcs.read_keys(CONFIG, ADVANCED_TERM)
     config = json.loads(keys.get(CONFIG) or "{}")
-    is_writing = LEADER in keys and STANDBY_KEY not in config
-    if not config or is_writing or MARGINS_DUE_KEY in config or keys.get(ADVANCED_TERM) == str(term.number):
+    if not config or MARGINS_DUE_KEY in config or keys.get(ADVANCED_TERM) == str(term.number):
+        return False
+    # The leader key is no evidence of a writer: its lease starts anew when the dcs does.
+    if STANDBY_KEY not in config and any(report and report.accepts_writes for report in local_reports):
+        # The site has taken over under an earlier version of Holdfast, and must not be interrupted now.
+        dcs.change({ADVANCED_TERM: str(term.number)})
         return False
     # If this site has not followed the lost one, it lacks the margin that the lost one skipped when it took over.
     margin_count = 1 if "host" in config.get(STANDBY_KEY, {}) else 2
@@ -301,10 +306,12 @@ def may_start_patroni(member: SiteMember) -> bool:
     fence, a new site would bootstrap a database of its own.
     """
     if Path(site_state.IN_CHARGE).exists():
-        # Without a current view, the daemon makes the note as soon as there is one.
+        # The term is saved before the gate opens, whereas the view may lag, or be missing.
+        term = records.read_or(Term, Path(site_state.TERM_FILE), Term(1, member.site))
+        local_reports: dict[str, Report] = {}
         with suppress(HostError):
-            return not note_lost_site(member.facts, sites.read_view().term)
-        return True
+            local_reports = sites.read_view().reports(member.layer, member.local_hosts)
+        return not note_lost_site(member.facts, term, local_reports.values())
     config_json = Dcs(member.facts).read(CONFIG)
     if STANDBY_KEY in json.loads(config_json or "{}"):
         return True
