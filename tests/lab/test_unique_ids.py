@@ -36,6 +36,15 @@ THREE_HOSTS = "name: ids\nhosts: {a: 10.80.93.11, b: 10.80.93.12, c: 10.80.93.13
     "edge: {}", "edge: {vip: 10.80.93.100}"
 )
 ONE_HOST = "name: lastids\nhosts: {a: 10.80.96.11}\n" + LAYERS
+ASYNCHRONOUS = f"""\
+name: fastids
+hosts: {{a: 10.80.97.11, b: 10.80.97.12, c: 10.80.97.13}}
+promises: {{durability: performance}}
+layers:
+  edge: {{vip: 10.80.97.100}}
+  pgtill: {{{APP}, packages: [python3-psycopg]}}
+  database: {{}}
+"""
 TWO_SITES = f"""\
 name: farids
 sites: {{north: {{}}, south: {{standby: true}}}}
@@ -176,6 +185,21 @@ class TestOneSite:
         assert not has_row(shop, "c", MARIADB, lost[MARIADB][0])
         for till in TILLS:
             assert register(shop, "c", till) > [max(lost[till]) + MARGIN // 2]
+
+
+def test_a_failover_that_loses_commits(tmp_path_factory: pytest.TempPathFactory) -> None:
+    with own_cluster(tmp_path_factory, "fastids", ASYNCHRONOUS, "till") as shop:
+        shop.holdfast("apply", "-y", timeout_s=COMMAND_S)
+        ask(shop, "a", POSTGRES, CREATE[POSTGRES].format("customers"))
+        for host in "ba":
+            shop.holdfast("switchover", "--to", host, "-y")
+            shop.ready()
+            assert register(shop, "a", POSTGRES) < [100], "a switchover skips no margin"
+        with shop.cut_between(["a"], ["b", "c"]):
+            lost = register(shop, "a", POSTGRES, 100)
+            shop.power("off", "a")
+        assert MARGIN < register(shop, "b", POSTGRES)[0] < 3 * MARGIN
+        assert not has_row(shop, "b", POSTGRES, lost[0])
 
 
 def test_a_new_server_with_the_off_site_backups(tmp_path_factory: pytest.TempPathFactory) -> None:

@@ -56,6 +56,11 @@ class Ha:
         self.cluster.config, self.dcs.set_config_value
     def fetch_node_status(self, member):
         self.patroni.request
+    def _process_quorum_replication(self):
+        if self.cluster:
+            return
+        global_config.min_synchronous_nodes, self.sync_handler.current_state.numsync.sync.active.voters
+        self.set_synchronous_standby_names
 """
 CONFIG = """
 class Config:
@@ -90,6 +95,17 @@ own.cluster = Has(config=KNOWN == "config", failover=KNOWN == "failover")
 own.state_handler = Has(is_primary=lambda: KNOWN == "leads")
 own.patroni = Has(request=request.PatroniRequest(ANSWERS))
 print(own.is_healthiest_node())
+"""
+# Prints "cleared" if a leader that waits for any replica stops waiting.
+QUORUM = """
+from types import SimpleNamespace as Has
+from patroni import ha
+ha.global_config, own = Has(min_synchronous_nodes=int(CASE == "strict")), ha.Ha()
+own.cluster = Has(sync=Has(voters=["b"] if CASE == "voter" else []))
+state = Has(numsync=1, sync=[], active=["b"] if CASE == "replica" else [])
+handler = Has(current_state=lambda _: state, set_synchronous_standby_names=lambda *_: print("cleared"))
+own.state_handler = Has(sync_handler=handler)
+own._process_quorum_replication()
 """
 # Prints the effects of the patches that it finds.
 PATRONI = """
@@ -229,6 +245,11 @@ def test_a_replica_is_readable_once_it_has_caught_up_unless_it_is_corrupt(tmp_pa
     assert start(tmp_path, main=READS) == ({"0110"}, "")
     (tmp_path / "data.corrupt").touch()
     assert start(tmp_path, main=READS) == ({"0000"}, "")
+
+
+@pytest.mark.parametrize("case", ["alone", "strict", "voter", "replica"])
+def test_only_a_leader_that_is_alone_and_not_strict_stops_waiting(tmp_path: Path, case: str) -> None:
+    assert start(tmp_path, main=f"CASE = {case!r}{QUORUM}") == ({"cleared"} if case == "alone" else set(), "")
 
 
 def test_routers_pass_over_a_leader_whose_sequences_are_not_advanced_yet(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.core.contract.hooks import site_state
 from holdfast.core.contract.hooks.site_state import Message, Report, SiteView, Term
-from holdfast.engines.database.postgres.service import remote_archive, site
+from holdfast.engines.database.postgres.service import margins, remote_archive, site
 from holdfast.host import sites
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
@@ -125,7 +125,7 @@ def test_sequences_are_advanced_once_after_a_lost_site(
     margin_counts: list[int],
 ) -> None:
     advanced, term = [], replace(OURS, lost=is_lost)
-    monkeypatch.setattr(site, "advance_all", lambda _sql, _marks, count: advanced.append(count))
+    monkeypatch.setattr(margins, "advance_all", lambda _sql, _marks, count: advanced.append(count))
     north.has(config, "a")
     for _ in range(2):
         north.step(term, own, FENCED)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from holdfast.config.options.promises import Durability
 from holdfast.config.spec import Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Need, Peer
 from holdfast.core.contract.hooks.site_state import IN_CHARGE
@@ -161,7 +162,14 @@ def _script_parts(context: Context) -> tuple[Part, ...]:
         *((launcher_file(COPY_LAUNCHER, "postgres restored_copy"),) if _archive_terms(context) else ()),
         File(names.facts_file, _to_json(_facts(context))),
         *(
-            _rendered_file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
+            _rendered_file(
+                names.script(name),
+                f"{name}.sh.j2",
+                mode=0o755,
+                names=names,
+                site=context.host.site,
+                is_asynchronous=_is_asynchronous(context),
+            )
             for name in SCRIPTS
         ),
         _rendered_file(
@@ -261,8 +269,14 @@ def _pre_promote_script(context: Context) -> File:
         leader_key=encode_key("leader"),
         past_keys=[encode_key(name) for name in ("status", "history", "restores")],
         has_peers=len(context.peers) > 1,
+        is_asynchronous=_is_asynchronous(context),
         own_name=b64encode(context.host.name.encode()).decode(),
     )
+
+
+def _is_asynchronous(context: Context) -> bool:
+    """Return whether a failover may lose acknowledged commits."""
+    return len(context.peers) > 1 and durability_of(context.spec, context.layer) is Durability.PERFORMANCE
 
 
 def _archive_terms(context: Context) -> ArchiveTerms | None:

@@ -17,7 +17,7 @@ CONFIG, LEADER, INITIALIZE = "config", "leader", "initialize"
 # Holdfast's keys, which Patroni ignores: the restore in progress, and the list of all finished restores. That list
 # records when each timeline was abandoned.
 RESTORE, RESTORES = "restore", "restores"
-# The marks of all sequences (`counters.py`), and the last term in which they were advanced after the loss of a site.
+# The marks of all sequences (`counters.py`), and the last term whose loss of a site has been allowed for.
 MARKS, ADVANCED_TERM = "marks", "advanced-term"
 
 

@@ -32,8 +32,8 @@ from .postmaster import extract_fatal_errors
 # - ROLLBACK_KEY holds the previous configuration for a rollback. Patroni ignores it.
 # - STANDBY_KEY names the server that a standby site follows (see `site.py`). Removing it promotes that site.
 PAUSE_KEY, ROLLBACK_KEY, STANDBY_KEY = "pause", "former", "standby_cluster"
-# Another key that Patroni ignores: the number of margins by which the sequences must still be advanced (`site.py`).
-# While it is set, the routers send no client to the leader (`sitecustomize.py`).
+# Another key that Patroni ignores: the number of margins by which the sequences must still be advanced
+# (`margins.py`). While it is set, the routers send no client to the leader (`sitecustomize.py`).
 MARGINS_DUE_KEY = "margins_due"
 # While this is set, a commit waits for a replica even if there is none.
 STRICT_KEY = "synchronous_mode_strict"

@@ -9,6 +9,7 @@ FACTS is the file with this member's settings. INDEX is its index in the list of
 5. Switches over to a healthy replica if this member leads and its data is corrupt.
 6. Records which ID columns are closest to running out of values (`keys.py`).
 7. Creates the view of statements' totals in the database `postgres`, where no application's dump includes it.
+8. Advances the sequences after a failover, if that was interrupted (`margins.py`).
 """
 
 import json
@@ -22,9 +23,12 @@ from pathlib import Path
 from holdfast.host import files, memory
 from holdfast.host.errors import HostError
 
+from .dcs import Dcs
+from .dynamic_config import MARGINS_DUE_KEY
 from .extensions import list_unavailable_extensions
 from .facts import MemberFacts, read_facts
 from .keys import report_keys
+from .margins import advance_if_due
 from .patroni_api import PatroniApi, describe_error, is_corrupt, is_leading_or_streaming, list_members
 from .rebuild import is_rebuild_candidate, rebuild_if_stuck
 from .sessions import member_sql, run
@@ -57,6 +61,9 @@ def main(facts_path: str, member_index: str) -> None:
                 with log_and_continue():
                     leave_strict_mode(facts, api)
                     print("synchronous_mode_strict was reset to its value from before the restore")
+        if MARGINS_DUE_KEY in status.get("xlog", {}) and status.get("role") == "primary":
+            with log_and_continue():
+                advance_if_due(facts, Dcs(facts))
         if status.get("role") == "primary" and facts.corrupt_marker.exists():
             switch_to_healthy_replica(facts, api)
         elif is_leading_or_streaming(status):

@@ -19,7 +19,6 @@ import time
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 
 from holdfast.common.stored_keys import stored_keys
@@ -31,16 +30,16 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
 
 from . import remote_archive, standby
-from .counters import advance_all
 from .dcs import ADVANCED_TERM, CONFIG, LEADER, Dcs
 from .dynamic_config import MARGINS_DUE_KEY, STANDBY_KEY, Config, omit_keys, read_config_files
 from .facts import MemberFacts, read_facts
 from .heartbeat import SLOT, beat_and_report
+from .margins import advance_if_due
 from .patroni_api import LOOP_RUN_S, WAKE_UP, PatroniApi
 from .pausing import poolers_paused, wait_for_long_transactions
 from .rebuild import quarantine_data
 from .roles import build_login
-from .sessions import COMMAND_TIMEOUT_S, member_sql, run, sql
+from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
 from .wal import SEGMENT, segment_start_lsn
 
@@ -118,14 +117,15 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     facts, remote_reports = member.facts, view.reports(member.layer, member.remote_addresses)
     keys = Dcs(facts).read_keys(CONFIG, LEADER)
     config_json, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
-    is_standby = STANDBY_KEY in json.loads(config_json or "{}")
+    config = json.loads(config_json or "{}")
+    is_standby = STANDBY_KEY in config
     if view.term.site == member.site:
         if note_lost_site(facts, view.term, (own_report, *view.reports(member.layer, member.local_hosts).values())):
             return False
         if is_standby and view.in_charge and own_report:
             take_over(member, view, own_report, config_json)
-        elif not is_standby and leader == facts.name and own_report and own_report.accepts_writes:
-            skip_lost_ids(facts, view.term, config_json)
+        elif MARGINS_DUE_KEY in config and leader == facts.name and own_report and own_report.accepts_writes:
+            advance_if_due(facts, Dcs(facts))
         return False
     if not is_standby:
         if own_report and own_report.accepts_writes and not view.term.lost:
@@ -171,20 +171,9 @@ def note_lost_site(facts: MemberFacts, term: Term, local_reports: Iterable[Repor
         return False
     # If this site has not followed the lost one, it lacks the margin that the lost one skipped when it took over.
     margin_count = 1 if "host" in config.get(STANDBY_KEY, {}) else 2
-    dcs.swap(CONFIG, keys[CONFIG], json.dumps(config | {MARGINS_DUE_KEY: margin_count}))
-    return True
-
-
-def skip_lost_ids(facts: MemberFacts, term: Term, config_json: str) -> None:
-    """On the leader, advance the sequences if that is due, which lets the clients in. Raises HostError, DcsError."""
-    config = json.loads(config_json or "{}")
-    if margin_count := config.get(MARGINS_DUE_KEY):
-        advance_all(partial(sql, Path(facts.data)), {}, margin_count)
-        dcs = Dcs(facts)
+    if dcs.swap(CONFIG, keys[CONFIG], json.dumps(config | {MARGINS_DUE_KEY: margin_count})):
         dcs.change({ADVANCED_TERM: str(term.number)})
-        # The configuration is read again: Patroni may have changed it, and a failed swap would cost another margin.
-        config_json = dcs.read(CONFIG)
-        dcs.swap(CONFIG, config_json, json.dumps(omit_keys(json.loads(config_json), MARGINS_DUE_KEY)))
+    return True
 
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config_json: str) -> None:

@@ -247,6 +247,30 @@ def tag_member() -> None:
     handler.get_postgresql_status = get_postgresql_status
 
 
+def end_strict_wait() -> None:
+    """Let commits go on when strict mode is switched off while there is no replica.
+
+    In strict mode, a leader without replicas waits for any one: "ANY 1 (*)". Patroni's quorum rules see an empty list
+    of replicas in that, and so find nothing to change. Every commit would wait forever, as on a last survivor.
+    """
+    module = import_module("patroni.ha")
+    used_names = ("min_synchronous_nodes", "sync_handler", "current_state", "numsync", "sync", "active", "voters")
+    require_method(module.Ha, "_process_quorum_replication", uses=(*used_names, "set_synchronous_standby_names"))
+    original_process = module.Ha._process_quorum_replication
+
+    def process(self: Any) -> None:
+        original_process(self)
+        # Without voters no other member can be elected, so no commit is at risk.
+        if not module.global_config.min_synchronous_nodes and not self.cluster.sync.voters:
+            handler = self.state_handler.sync_handler
+            state = handler.current_state(self.cluster)
+            if state.numsync and not state.sync and not state.active:
+                LOG.info("strict mode is off, and there is no replica: commits no longer wait for one")
+                handler.set_synchronous_standby_names((), 0)
+
+    module.Ha._process_quorum_replication = process
+
+
 def keep_own_configuration() -> None:
     """Make Patroni write its copy of the configuration again, if a rewind or a clone has replaced that file.
 
@@ -273,6 +297,7 @@ PATCHES: dict[Callable[[], None], str] = {
     accept_new_dcs: "Patroni may need a restart if the dcs loses all its data",
     restrict_first_election: "this member is not promoted if the dcs loses all its data",
     tag_member: "this member serves no reads as a replica, and the other members cannot tell if it is corrupt",
+    end_strict_wait: "if strict mode ends while there is no replica, commits wait until Patroni is restarted",
     keep_own_configuration: "after a rewind from the other site, Patroni may need a restart to report no drift",
 }
 SAFETY_PATCHES = (restrict_first_election, tag_member)

@@ -10,6 +10,7 @@ quorum.
 import re
 import sys
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -18,6 +19,7 @@ from holdfast.host import commands, files, records
 from holdfast.host.counters import MARGIN_TEXT
 from holdfast.host.errors import HostError
 
+from .counters import RunSql, advance_all
 from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .recovery import FETCH_TIMEOUT_S, Recovery
@@ -126,8 +128,17 @@ def detach(facts: MemberFacts) -> None:
     files.remove(data / "standby.signal")
     with TemporaryDirectory() as private_dir:
         parameters = {"restore_command": archive.restore_command}
-        Recovery(facts.bin_dir, data, Path(private_dir), facts.archive_program, parameters).promote(timelines)
-    if last_commit_time := find_last_commit_time(facts, list_written_segments(facts)):
+        advance = partial(advance_counters, facts)
+        Recovery(facts.bin_dir, data, Path(private_dir), facts.archive_program, parameters, advance).promote(
+            timelines
+        )
+
+
+def advance_counters(facts: MemberFacts, run_sql: RunSql) -> None:
+    """Advance the sequences by the margin, and print the time of the last commit before that. Raises HostError."""
+    last_commit_time = find_last_commit_time(facts, list_written_segments(facts))
+    advance_all(run_sql, {})
+    if last_commit_time:
         print(f"the database continues from its last commit, made at {last_commit_time}")
 
 
