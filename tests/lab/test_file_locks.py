@@ -166,5 +166,5 @@ def test_a_patch_run_waits_for_a_lock_that_it_would_end(site: LabCluster, progra
     assert operator.returncode == 0, errors
     assert [host for host in logs if "no longer waiting for a lock" in logs[host]] == ["c"]
     assert finish(second_job) == []
-    assert site.inside("a", "cat", first_path, second_path).split() == ["1", "0"]
+    assert [int(site.inside("a", "cat", path)) for path in (first_path, second_path)] == [1, 0]
     assert having(site, LIBRARY, new) == site.hosts
