@@ -9,8 +9,6 @@ from pathlib import Path
 
 from holdfast.host import collectors, files
 
-# How long `holdfast status` names work that was cut. A patch on Friday night must still be reported on Monday.
-SHOWN_FOR_S = 3 * 86400
 # Has a folder for each application, with the newest note about each subject.
 FOLDER = Path("/var/lib/holdfast/interrupted")
 # Ends the subject of a note that only commands show. Every restart closes idle WebSockets, which is worth no alert.
@@ -39,11 +37,11 @@ def take(since_s: float) -> list[str]:
     return list(notes.values())
 
 
-def collect(application: str) -> collectors.Data:
-    """Return the ``notes`` of the last `SHOWN_FOR_S`, each with ``subject``, ``text`` and Unix ``time``."""
+def collect(application: str, shown_for_s: float) -> collectors.Data:
+    """Return the ``notes`` of the last ``shown_for_s``, each with ``subject``, ``text`` and Unix ``time``."""
     notes = [
         {"subject": Path(path).name, "text": collectors.read_text(path), "time": written_s}
         for path, written_s in collectors.read_mtimes(f"{FOLDER}/{application}/[!.]*").items()
-        if time.time() - written_s < SHOWN_FOR_S and not path.endswith(IDLE_SUFFIX)
+        if time.time() - written_s < shown_for_s and not path.endswith(IDLE_SUFFIX)
     ]
     return {"notes": notes}

@@ -214,7 +214,7 @@ def test_status_shows_the_notes_that_no_command_has_shown(monkeypatch, tmp_path)
         interruptions.record("app", subject, f"{subject} text")
         os.utime(tmp_path / "app" / subject, (0, time.time() - age_s))
     assert interruptions.take(time.time() - 60) == ["released text"]
-    warnings = read_interruptions(interruptions.collect("app")).warnings
+    warnings = read_interruptions(interruptions.collect("app", 3 * 86400)).warnings
     assert {code.name: text.partition("UTC, ")[2] for code, text in warnings.items()} == {
         "WORK_KILLED": "patched text",
         "JOB_OVERRAN": "job.overran text",

@@ -8,6 +8,7 @@ from holdfast.config.spec import Layer
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.guards import list_guards
 from holdfast.core.contract.hooks.inspection import Inspection, Stage
+from holdfast.core.contract.hooks.running_work import SHOWN_FOR_S
 from holdfast.core.contract.hooks.site_state import IN_CHARGE
 from holdfast.core.contract.probes import (
     LOCAL_REQUEST_TIMEOUT_S,
@@ -72,7 +73,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
         web_probes = [_tcp_probe(context)]
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
-    collect_notes = Call("holdfast.host.interruptions:collect", {"application": context.layer.name})
+    arguments = {"application": context.layer.name, "shown_for_s": SHOWN_FOR_S}
+    collect_notes = Call("holdfast.host.interruptions:collect", arguments)
     reports = (*_sqlite_probes(context), Probe("interruptions", collect_notes, read_interruptions))
     reports += (Probe("stray", host_state(documents={"stray": stray_report(context.layer)}), read_stray_report),)
     if options.image:

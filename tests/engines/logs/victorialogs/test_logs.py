@@ -110,7 +110,8 @@ def test_an_application_includes_its_jobs_and_single_workers() -> None:
 
 def test_lines_are_found_by_layer_component_or_not_at_all() -> None:
     made = build_design(TEXT)
-    assert units_of(made, "shop") == units_of(made, made.member_name_for("shop")) == ("app-shop.service",)
+    own_units = ("app-shop-stray-data.service", "app-shop-stray-data.timer", "app-shop.service")
+    assert units_of(made, "shop") == units_of(made, made.member_name_for("shop")) == own_units
     assert "patroni.service" in units_of(made, "database")
     with pytest.raises(UsageError, match="--app shoop: no layer or component has that name"):
         units_of(made, "shoop")

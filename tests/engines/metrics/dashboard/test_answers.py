@@ -241,7 +241,7 @@ def test_the_logs_of_an_application_are_those_of_its_own_units():
     settings = json.loads(files("dashboard")["/etc/dashboard/settings.json"])
     for name in names:
         units = [path.split("/")[-1] for path in files(name) if path.endswith(".service")]
-        own_units = [unit for unit in units if unit.startswith("app")]
+        own_units = [unit for unit in units if unit.startswith("app") and "stray-data" not in unit]
         assert len(own_units) >= 3
         for other, application in settings["applications"].items():
             matching = [unit for unit in own_units if re.search(application["units"], unit)]

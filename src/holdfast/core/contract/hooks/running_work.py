@@ -9,6 +9,8 @@ HOST_LEAVING_FILE = "/run/holdfast-patch/leaving"
 RESTARTING_FOLDER, RESTARTING_VALID_S = "/run/holdfast-restarting", 300.0
 # Work that began just before such a file appeared is visible after this time.
 SETTLE_S = 1.0
+# How long `holdfast status` names work that was cut. A patch on Friday night must still be reported on Monday.
+SHOWN_FOR_S = 3 * 86400
 
 
 class WorkWait:

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from holdfast.core.contract.hooks.running_work import SHOWN_FOR_S
 from holdfast.core.contract.probes import NEXT_PATCH_FACT, Answer, Reading, State
 from holdfast.core.contract.warnings import Code, CodedWarning, by_code
-from holdfast.host.interruptions import SHOWN_FOR_S
 
 DAY_S = 86400
 # apt's package lists count as stale at this age. Normally a timer fetches them four times a day.

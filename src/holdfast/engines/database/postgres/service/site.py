@@ -164,7 +164,7 @@ def note_lost_site(facts: MemberFacts, term: Term, local_reports: Iterable[Repor
     config = json.loads(keys.get(CONFIG) or "{}")
     if not config or MARGINS_DUE_KEY in config or keys.get(ADVANCED_TERM) == str(term.number):
         return False
-    # The leader key is no evidence of a writer: its lease starts anew when the dcs does.
+    # The leader key is no evidence of a writer: its lease starts again when the dcs does.
     if STANDBY_KEY not in config and any(report and report.accepts_writes for report in local_reports):
         # The site has taken over under an earlier version of Holdfast, and must not be interrupted now.
         dcs.change({ADVANCED_TERM: str(term.number)})
