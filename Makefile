@@ -41,7 +41,7 @@ site: ## the documentation with search, in build/site/; it needs no web server
 lock: ## renew the list of packages that are installed, with their hashes
 	@scripts/lock
 
-bench: ## measure what failures cost customers, and rewrite docs/measured.md (about eight hours)
+bench: ## measure what failures cost customers, and rewrite docs/measured.md (about twelve hours)
 	@scripts/bench
 
 clean: ## remove every lab: machines, bridges, nft tables, mounts, images
