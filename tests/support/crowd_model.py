@@ -91,6 +91,7 @@ class Model:
     paused_until_s: float = 0.0
     slowdown_s: float = 0.0
     is_leader_changing: bool = False
+    probe_s: float = 0.002
     visits: list[Visit] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -119,10 +120,10 @@ class Model:
             self.now, _, action = heapq.heappop(self._events)
             action()
 
-    def use_instances(self, *names: str) -> None:
+    def use_instances(self, *names: str, has_loss: bool = False) -> None:
         self._in_use = names
         for gate in self.edge_gates:
-            self.gates.use_instances(gate, self.lua.table(*names))
+            self.gates.use_instances(gate, self.lua.table(*names), has_loss)
 
     def _tick(self) -> None:
         self.at(self.now + TICK_S, self._tick)
@@ -141,9 +142,9 @@ class Model:
             self._probe(gate, names[1:], max(slowest_s, self.now - began_s))
 
         if self.bottleneck == "database":
-            self.at(self.now + 0.002, go_on)
+            self.at(self.now + self.probe_s, go_on)
         else:
-            self._servers[names[0]].work(0.002, go_on)
+            self._servers[names[0]].work(self.probe_s, go_on)
 
     def send(self, kind: str, url: str, work_s: float, *, idle_s: float = 0, **fields: object) -> None:
         """Send a request that needs the bottleneck for ``work_s``, and then only waits for ``idle_s``."""

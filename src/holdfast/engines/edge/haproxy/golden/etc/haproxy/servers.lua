@@ -120,8 +120,9 @@ local AWAKE_MS, POLL_MS = 1000, 50
 local REST_MS, CHECK_WINDOW_MS = 2000, 110
 -- A request tries to connect for this long, and fails if no server is left for its next attempt.
 local CONNECTING_MS = 4000
--- Busy is not dead: a server that is late for its checks stays in use for this long after each response.
-local BUSY_MS = 1000
+-- Busy is not dead: a server that is late for its checks stays in use for this long after each response; longer while
+-- places are scarce, when its gate spares it anyway.
+local BUSY_MS, CONTENDED_BUSY_MS = 1000, 10000
 
 local hosts, servers = {}, {}
 -- By application.
@@ -386,7 +387,11 @@ do
   -- An ordinary second exceeds that now and then, but hardly ever this.
   local CLEAR_CROWD_FACTOR = 1.75
   -- A free worker answers a probe within this much more than its best time.
-  local PROBE_SLACK_MS, PROBE_BLOCKED_MS = 50, 1000
+  local PROBE_SLACK_MS, PROBE_BLOCKED_MS = 50, 1500
+  -- Starting many requests at once holds up a probe too, but not for as long as slow ones that have taken all workers.
+  local BURST_PLACES, BURST_SLACK_MS = 6, 500
+  -- The slow lane does not grow for this long after any delay of quick requests.
+  local DELAY_MEMORY_MS = 2000
   -- Probes do not see a queue at the database. So they lead only this far beyond what responses have shown to work.
   local PROBED_PLACES, PROBED_FACTOR = 32, 8
   -- An instance that is prompt beside so many slow requests needs no worker for each: they are long polls.
@@ -408,7 +413,7 @@ do
     -- slowdown_ms: how much longer than usual all requests take for a reason that fewer requests do not cure.
     gate.slowdown_ms, gate.proven, gate.late_share = 0, 0, 0
     gate.calm_demand, gate.calm_demands, gate.answered_ms, gate.started_ms = 0, {}, NEVER, NEVER
-    gate.caught_up_ms = NEVER
+    gate.caught_up_ms, gate.delayed_ms = NEVER, NEVER
     gate.overtaken_ms, gate.harmed_ms, gate.stepped_ms, gate.late_probe_ms = NEVER, NEVER, NEVER, NEVER
     gate.quick.limit, gate.quick.full_ms, gate.quick.working = fixed or FIRST_PLACES, NEVER, 1
     gate.slow.limit, gate.slow.full_ms, gate.slow.usual = MIN_PLACES, NEVER, 0
@@ -598,7 +603,9 @@ do
   local function judge_window(gate, now)
     local quick, samples = gate.quick, gate.window.samples
     local means, elapsed_ms = summarize(gate, samples), now - gate.window.began_ms
-    local is_late, is_delayed = means.sure_delay_ms > means.target_ms, means.sure_delay_ms > means.target_ms / 2
+    -- Only the first sign of a crowd must be sure.
+    local delay_ms = limits.is_full(gate, quick, now) and limits.is_crowd(gate) and means.delay_ms or means.sure_delay_ms
+    local is_late, is_delayed = delay_ms > means.target_ms, delay_ms > means.target_ms / 2
     -- By Little's law: the requests that were being worked on, and the number with which the delay would be on target.
     quick.working = math.max(1, means.company * math.min(1, means.usual_ms / means.duration_ms))
     local fitting = means.company * (means.usual_ms + means.target_ms) / means.duration_ms
@@ -609,6 +616,7 @@ do
       gate.late_streak = nil
     end
     if means.delay_ms > means.target_ms / 4 then
+      gate.delayed_ms = now
       follow_trend(gate, samples, elapsed_ms, now)
     else
       gate.trend = nil
@@ -643,11 +651,12 @@ do
     end
   end
 
-  local function grow_slow(gate, now)
+  local function grow_slow(gate, is_burst, now)
     local slow = gate.slow
     if gate.is_asynchronous or now - gate.harmed_ms > HARM_MEMORY_MS and not limits.is_wary(gate, now) then
       gate.is_asynchronous = gate.is_asynchronous or slow.taken >= gate.instance_count * ASYNCHRONOUS_PLACES
-      slow.limit, slow.full_ms = math.max(slow.limit, slow.taken + math.min(slow.waiting, slow.taken + 1)), NEVER
+      local step = gate.is_asynchronous and PROBED_FACTOR * slow.taken + 1 or is_burst and slow.taken or 1
+      slow.limit, slow.full_ms = math.max(slow.limit, slow.taken + math.min(slow.waiting, step)), NEVER
     else
       slow.full_ms = now
       if now - math.max(gate.harmed_ms, gate.stepped_ms) > STEP_MS then
@@ -664,7 +673,8 @@ do
     -- The best time is forgotten by and by, because a release may make the health path slower.
     local best_ms = gate.best_probe_ms or duration_ms
     gate.best_probe_ms = math.min(duration_ms, lane and best_ms or 2 * best_ms + 1)
-    local is_late = duration_ms > 1.5 * gate.best_probe_ms + PROBE_SLACK_MS
+    local is_burst = lane and lane.taken >= gate.instance_count * BURST_PLACES and lane.waiting > 2 * lane.taken
+    local is_late = duration_ms > 1.5 * gate.best_probe_ms + (is_burst and BURST_SLACK_MS or PROBE_SLACK_MS)
     -- One probe may be late, or find a worker, by chance.
     gate.late_share = 0.7 * gate.late_share + (is_late and 0.3 or 0)
     if gate.late_share > 0.5 or duration_ms > PROBE_BLOCKED_MS then
@@ -673,7 +683,10 @@ do
     elseif is_late or gate.late_share > 0.2 then
       return
     elseif lane == gate.slow then
-      grow_slow(gate, now)
+      -- Quick requests are the only probe that passes the database.
+      if is_burst or gate.is_asynchronous or now - gate.delayed_ms > DELAY_MEMORY_MS then
+        grow_slow(gate, is_burst, now)
+      end
     elseif lane and not limits.is_wary(gate, now) then
       local most = math.max(gate.instance_count * PROBED_PLACES, gate.proven * PROBED_FACTOR)
       lane.limit = math.max(lane.limit, math.min(2 * lane.taken, most))
@@ -696,6 +709,8 @@ do
   local OVERLOAD_MS, RATE_MEMORY_MS = 3000, 10000
   -- Without a crowd, a lane is given longer: an application that starts, or has just become slower, will catch up.
   local USUAL_OVERLOAD_MS = 8000
+  -- After the loss of an instance it will not.
+  local LOSS_OVERLOAD_MS = 1000
   -- Under overload, a line has work for LINE_MS, and its requests wait for WAIT_MS by their class.
   local LINE_MS, WAIT_MS = 1000, { 8000, 8000, 8000, 2000, 2000, 2000 }
   local MAX_WAIT_MS, MAX_WAITING = 10000, 4096
@@ -730,10 +745,14 @@ do
     return gate
   end
 
-  -- `names` are the servers that are in use.
-  function gates.use_instances(gate, names)
-    gate.instances = names
+  -- `names` are the servers that are in use. `has_loss`: another one has failed, as opposed to being drained.
+  function gates.use_instances(gate, names, has_loss)
+    gate.instances, gate.has_loss = names, has_loss
     limits.count_instances(gate, #names)
+  end
+
+  function gates.is_contended(gate, now)
+    return limits.is_wary(gate, now) or gate.slow.waiting > 0 or limits.is_full(gate, gate.slow, now)
   end
 
   local function is_slow(route)
@@ -793,9 +812,9 @@ do
     end
   end
 
-  -- While places are scarce the gate chooses, because the balancer would count streams too.
-  local function choose_instance(gate, lane, now)
-    if not (gate.fixed or lane == gate.slow or limits.is_wary(gate, now)) then
+  -- While places are scarce the gate chooses, because the balancer would count streams too. A new route may be slow.
+  local function choose_instance(gate, lane, route, now)
+    if not (gate.fixed or lane == gate.slow or not route.usual_ms or limits.is_wary(gate, now)) then
       return nil
     end
     local chosen, fewest, count = nil, math.huge, #gate.instances
@@ -813,7 +832,7 @@ do
 
   local function admit(gate, request, now)
     local lane = request.lane
-    request.instance = not request.is_bound and choose_instance(gate, lane, now) or nil
+    request.instance = not request.is_bound and choose_instance(gate, lane, request.route, now) or nil
     count_place(gate, request, 1)
     request.admitted_ms, request.company, request.is_first = now, lane.taken, routes.begin_first(request.route)
     lane.admitted, lane.surplus = lane.admitted + 1, math.max(0, lane.surplus - 1)
@@ -836,7 +855,8 @@ do
 
   local function bearable_surplus(gate, lane)
     local is_usual = lane == gate.quick and not gate.fixed and not limits.is_crowd(gate)
-    return math.max(lane.rate * (is_usual and USUAL_OVERLOAD_MS or OVERLOAD_MS), MIN_CLAIMS)
+    local overload_ms = gate.has_loss and LOSS_OVERLOAD_MS or is_usual and USUAL_OVERLOAD_MS or OVERLOAD_MS
+    return math.max(lane.rate * overload_ms, MIN_CLAIMS)
   end
 
   local function is_overloaded(gate, lane, now)
@@ -1130,7 +1150,7 @@ end
 
 -- Tells the gates which servers are in use, and lets their time pass. Returns whether any has a request.
 local function tend_gates(entries)
-  local names, addresses, has_requests = {}, {}, false
+  local names, addresses, has_loss, has_requests = {}, {}, {}, false
   dismiss_departed()
   for _, entry in ipairs(entries) do
     local application = entry.application
@@ -1139,10 +1159,11 @@ local function tend_gates(entries)
       table.insert(names[application], entry.name)
       table.insert(addresses[application], entry.address)
     end
+    has_loss[application] = has_loss[application] or entry.has_failed
   end
   for application, in_use in pairs(names) do
     local gate = find_gate(application)
-    gates.use_instances(gate, in_use)
+    gates.use_instances(gate, in_use, has_loss[application])
     has_requests = gates.tick(gate, is_changing(DISTURBED_MS), now_ms()) or has_requests
     if #in_use > 0 and gates.begin_probe(gate, now_ms()) then
       core.register_task(probe, application, gate, addresses[application])
@@ -1224,6 +1245,7 @@ core.register_init(function()
         local host = server:tracking():get_name()
         local entry = { server = server, name = name, host = host, application = farm:sub(5), out = false }
         servers[#servers + 1], entry.address = entry, server:get_addr():match("[^:]+")
+        entry.is_single = name:find(":backup$") or backend.servers[name .. ":backup"]
       end
     end
   end
@@ -1239,7 +1261,8 @@ end
 
 local function is_unwell(entry, host)
   local is_late = host.unwell:find(" " .. entry.application .. "/late", 1, true)
-  local is_busy = is_late and now_ms() - (answered_ms[entry.name] or 0) < BUSY_MS
+  local busy_ms = is_late and gates.is_contended(find_gate(entry.application), now_ms()) and CONTENDED_BUSY_MS or BUSY_MS
+  local is_busy = is_late and now_ms() - (answered_ms[entry.name] or 0) < busy_ms
   return host.unwell:find(" " .. entry.application .. ":", 1, true) ~= nil and not is_busy
 end
 
@@ -1255,12 +1278,14 @@ local function update_servers()
   local in_use, busy, can_serve = {}, {}, {}
   for _, entry in ipairs(servers) do
     local host = hosts[entry.host]
-    local out = is_unwell(entry, host) or file_exists(MARKS .. entry.name)
+    local is_drained = file_exists(MARKS .. entry.name)
+    local out = is_drained or is_unwell(entry, host)
     -- The backup servers of a single instance stay in use: they hold its requests.
     if out ~= entry.out and not entry.name:find(":backup$") then
       entry.out, entry.changed_ms = out, now_ms()
     end
     entry.is_in_use = not (out or host.is_down or entry.name:find(":backup$"))
+    entry.has_failed = not (entry.is_in_use or is_drained or entry.is_single)
     in_use[entry.application] = in_use[entry.application] or not (out or host.is_down)
     can_serve[entry.application] = can_serve[entry.application] or not (entry.out or host.is_down)
   end
