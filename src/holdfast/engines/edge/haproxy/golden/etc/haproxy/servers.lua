@@ -673,7 +673,8 @@ do
     -- The best time is forgotten by and by, because a release may make the health path slower.
     local best_ms = gate.best_probe_ms or duration_ms
     gate.best_probe_ms = math.min(duration_ms, lane and best_ms or 2 * best_ms + 1)
-    local is_burst = lane and lane.taken >= gate.instance_count * BURST_PLACES and lane.waiting > 2 * lane.taken
+    local has_many = lane and lane.taken >= gate.instance_count * BURST_PLACES
+    local is_burst = has_many and (gate.is_asynchronous or lane.waiting > 2 * lane.taken)
     local is_late = duration_ms > 1.5 * gate.best_probe_ms + (is_burst and BURST_SLACK_MS or PROBE_SLACK_MS)
     -- One probe may be late, or find a worker, by chance.
     gate.late_share = 0.7 * gate.late_share + (is_late and 0.3 or 0)
