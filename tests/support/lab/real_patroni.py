@@ -145,6 +145,17 @@ def serves_reads_after_catching_up() -> bool:
     return status_codes == [503, 200, 200, 503]
 
 
+def stops_waiting_without_replicas() -> bool:
+    patroni, no_names = Mock(), import_module("patroni.collections").CaseInsensitiveSet()
+    patroni.dcs.loop_wait, patroni.postgresql.name = 10, "a"
+    handler, ha = patroni.postgresql.sync_handler, import_module("patroni.ha").Ha(patroni)
+    # This is how Patroni reads "ANY 1 (*)".
+    handler.current_state.return_value = Mock(numsync=1, sync=no_names, sync_confirmed=no_names, active=no_names)
+    ha.cluster = Mock(sync=import_module("patroni.dcs").SyncState(1, "a", None, 0))
+    ha._process_quorum_replication()
+    return [call.args[1] for call in handler.set_synchronous_standby_names.call_args_list] == [0]
+
+
 def restores_own_configuration() -> bool:
     Path("patroni.yml").write_text(json.dumps({"name": "a", "postgresql": {"data_dir": "."}}))
     config = import_module("patroni.config").Config("patroni.yml", validator=None)
@@ -163,6 +174,7 @@ CHECKS: dict[str, Callable[[], bool]] = {
     "accept_new_dcs": accepts_emptied_dcs,
     "restrict_first_election": elects_only_the_newest_replica,
     "tag_member": serves_reads_after_catching_up,
+    "end_strict_wait": stops_waiting_without_replicas,
     "keep_own_configuration": restores_own_configuration,
 }
 
