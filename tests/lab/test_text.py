@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.config.load import load
-from holdfast.core.contract.parts import Certificate, File, Unit, User, fill_values
+from holdfast.core.contract.parts import Certificate, Directory, File, Unit, User, fill_values
 from holdfast.core.contract.programs import CURRENT_VERSION, program_sources
 from holdfast.core.design.design import Design, make_design
 from holdfast.state import authority
@@ -66,7 +66,9 @@ def written(design: Design, file: Path, folder: Path) -> None:
             pair = authority.issue_certificate(signer, part, authority.now())
             values |= {f"{part.name}.crt": pair.certificate, f"{part.name}.key": pair.key}
     for part in parts:
-        if isinstance(part, File):
+        if isinstance(part, Directory):
+            (folder / part.path.lstrip("/")).mkdir(parents=True, exist_ok=True)
+        elif isinstance(part, File):
             path = folder / part.path.lstrip("/")
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(fill_values(part.content, values))
