@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from benchmarks.overload.results import Figure
-from benchmarks.overload.sites import HOSTS, SPEC, Site
+from benchmarks.overload.sites import HOSTS, SPEC, VIP, Site
 from benchmarks.plan import HOLDFAST, ROOT, TIMEOUT_S, CommandError, healthy, machines_for, run, say, write_cluster
 from benchmarks.price import WORDPRESS, read_admin_password
 from holdfast.core.opening import open_design
@@ -54,8 +54,10 @@ class CrowdLab:
     def find_moves(self, site: Site, since_s: float) -> Figure:
         """Tell whether an instance, a leader or the address was given up since a time of the monotonic clock."""
         since = time.time() - (time.monotonic() - since_s)
-        units = f"-u haproxy -u {BY_HAND_UNIT} -u keepalived"
-        moves = describe_moves(self.run_on_all(f"journalctl {units} --since=@{since:.0f} --output=cat"), site.name)
+        read = f"journalctl -u haproxy -u {BY_HAND_UNIT} -u keepalived --since=@{since:.0f} --output=cat"
+        # The pools of the edge hosts without the address have no visitors.
+        script = f'if ip address | grep -qwF {VIP}; then {read}; else {read} | sed "/Server web_/d"; fi'
+        moves = describe_moves(self.run_on_all(script), site.name)
         return Figure("moved", ", ".join(moves) or "nothing", "nothing", is_met=not moves)
 
 
