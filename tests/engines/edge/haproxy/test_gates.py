@@ -154,10 +154,10 @@ def test_a_thousand_slow_requests_are_served_at_once(wait_s):
         site.at(20, lambda: site.send("slow", "/slow", 0, idle_s=wait_s))
     if wait_s > 2:
         # The handshakes keep the processors busy.
-        site.at(20, lambda: setattr(site, "probe_s", 0.15))
+        site.at(20, lambda: setattr(site, "probe_s", 0.06))
     site.run(60)
     assert {visit.outcome for visit in site.visits} == {"served"}
-    assert max(visit.took_s for visit in site.visits) < wait_s + 3.5
+    assert max(visit.took_s for visit in site.visits) < wait_s + 4
 
 
 @pytest.mark.parametrize("count", [10, 500])

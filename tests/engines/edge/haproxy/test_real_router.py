@@ -2,7 +2,9 @@
 
 import csv
 import os
+import socket
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -83,3 +85,23 @@ def test_busy_members_come_into_use_in_their_own_roles_only(rig):
         assert holds_within(lambda: servers_in_use(rig, "sql_replicas") == "c", 10)
         time.sleep(3)
         assert servers_in_use(rig, "sql_leader") == leader
+
+
+def test_a_session_from_before_a_reload_ends_with_its_leader(rig):
+    # At first all servers count as up.
+    time.sleep(3)
+    assert holds_within(lambda: servers_in_use(rig, "sql_leader") == "a", 20)
+    with (
+        rig.network(),
+        socket.create_server(("10.5.0.1", 5432)) as database,
+        socket.create_connection(("127.0.0.1", 5000), 5) as session,
+        database.accept()[0] as other_end,
+    ):
+        former = str(rig.processes["haproxy"].pid)
+        rig.start("successor", "haproxy", "-db", "-f", "/etc/haproxy/haproxy.cfg", "-sf", former)
+        time.sleep(4)
+        other_end.sendall(b"still there")
+        assert session.recv(100) == b"still there"
+        set_members(rig, "stopped 0", "primary 0", "replica 0")
+        with suppress(ConnectionResetError):
+            assert session.recv(100) == b""

@@ -52,6 +52,8 @@ SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
 MODES_PROGRAM = "/etc/haproxy/modes.lua"
 HEADERS_PROGRAM = "/etc/haproxy/headers.lua"
 SERVICES_PROGRAM = "/etc/haproxy/services.lua"
+# Where a process marks the servers that it has taken down, and that path inside its chroot.
+DOWN_DIR, CHROOT_DOWN_DIR = "/var/lib/haproxy/down", "/down"
 STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
 # The connect timeout can be short: within a site, connecting takes 1 ms, and a dead host does not answer at all.
 CONNECT_TIMEOUT_MS = 250
@@ -219,6 +221,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("haproxy"),
         Package("curl"),
         Directory(TLS_DIR, mode=0o700),
+        Directory(DOWN_DIR, owner=web.USER, group=web.USER, mode=0o700),
         _tls_file("ca.crt", value_mark("pki/ca.crt")),
         *((_certificate_file(context.host),) if is_edge or has_metrics else ()),
         *((_tls_file("clients.crt", value_mark("pki/ca/metrics.crt")),) if has_metrics else ()),
@@ -282,6 +285,7 @@ def _render_sessions_lua(context: Context) -> str:
         context,
         "sessions.lua.j2",
         check_window_ms=check_window_ms,
+        down_dir=CHROOT_DOWN_DIR,
         shared_farms=shared_farms,
         has_pooler=any(database.has_pooler for database in databases),
     )

@@ -390,6 +390,8 @@ do
   local PROBE_SLACK_MS, PROBE_BLOCKED_MS = 50, 1500
   -- Starting many requests at once holds up a probe too, but not for as long as slow ones that have taken all workers.
   local BURST_PLACES, BURST_SLACK_MS = 6, 500
+  -- More handshakes at once would keep the balancer from everything else.
+  local MAX_STEP = 100
   -- The slow lane does not grow for this long after any delay of quick requests.
   local DELAY_MEMORY_MS = 2000
   -- Probes do not see a queue at the database. So they lead only this far beyond what responses have shown to work.
@@ -655,7 +657,7 @@ do
     local slow = gate.slow
     if gate.is_asynchronous or now - gate.harmed_ms > HARM_MEMORY_MS and not limits.is_wary(gate, now) then
       gate.is_asynchronous = gate.is_asynchronous or slow.taken >= gate.instance_count * ASYNCHRONOUS_PLACES
-      local step = gate.is_asynchronous and PROBED_FACTOR * slow.taken + 1 or is_burst and slow.taken or 1
+      local step = (gate.is_asynchronous or is_burst) and math.min(slow.taken + 1, MAX_STEP) or 1
       slow.limit, slow.full_ms = math.max(slow.limit, slow.taken + math.min(slow.waiting, step)), NEVER
     else
       slow.full_ms = now

@@ -23,16 +23,60 @@ end, 1)
 -- Close the sessions of a server that is down. `on-marked-down shutdown-sessions` would do it at once, but HAProxy
 -- 3.0.11 then misses those that are just being connected, and their clients wait for ever. After CONNECT_MS there are none.
 local CONNECT_MS = 300
-local FARMS = { "^sql_", "^cache_" }
+-- After a reload, the former process keeps its sessions, but checks no server. So a server that is down has a file,
+-- with the time since when. It counts after MARK_AGE_MS, because a new process takes a server down at one failed check.
+local DOWN_MARKS, MARK_AGE_MS, MARK_POLL_MS, STOP_POLL_MS = "/down/", 1000, 100, 1000
+
+local function now_ms()
+  local now = core.now()
+  return now.sec * 1000 + now.usec // 1000
+end
+
+local function has_sessions_to_close(farm)
+  return farm:find("^sql_") or farm:find("^cache_")
+end
 
 core.event_sub({ "SERVER_DOWN" }, function(_, server)
-  for _, farm in ipairs(FARMS) do
-    if server.proxy_name:find(farm) then
-      core.register_task(function()
-        core.msleep(CONNECT_MS)
-        server.reference:shut_sess()
-      end)
+  if has_sessions_to_close(server.proxy_name) then
+    core.register_task(function()
+      core.msleep(CONNECT_MS)
+      server.reference:shut_sess()
+    end)
+    local mark = io.open(DOWN_MARKS .. server.proxy_name .. "." .. server.name, "w")
+    if mark then
+      mark:write(now_ms())
+      mark:close()
     end
+  end
+end)
+
+core.event_sub({ "SERVER_UP" }, function(_, server)
+  os.remove(DOWN_MARKS .. server.proxy_name .. "." .. server.name)
+end)
+
+local function close_marked_sessions(since_ms)
+  for farm, backend in pairs(core.backends) do
+    for name, server in pairs(has_sessions_to_close(farm) and backend.servers or {}) do
+      local mark = server:get_cur_sess() > 0 and io.open(DOWN_MARKS .. farm .. "." .. name)
+      if mark then
+        local down_ms = mark:read("n") or 0
+        if down_ms > since_ms and now_ms() - down_ms > MARK_AGE_MS then
+          server:shut_sess()
+        end
+        mark:close()
+      end
+    end
+  end
+end
+
+core.register_task(function()
+  while core.get_info().Stopping == 0 do
+    core.msleep(STOP_POLL_MS)
+  end
+  local since_ms = now_ms() - STOP_POLL_MS
+  while true do
+    close_marked_sessions(since_ms)
+    core.msleep(MARK_POLL_MS)
   end
 end)
 
@@ -99,11 +143,6 @@ local CHECK_MS = 2000
 local SHARED_FARMS = { ["sql_replicas"] = true, }
 local started_ms
 local late_runs = {}
-
-local function now_ms()
-  local now = core.now()
-  return now.sec * 1000 + now.usec // 1000
-end
 
 local function is_late_handshake(check)
   return check.reason.short == "L6TOUT" or (check.reason.short == "L7TOUT" and check.duration < 0.9 * CHECK_MS)
