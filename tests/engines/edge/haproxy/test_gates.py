@@ -271,3 +271,19 @@ def test_every_request_is_decided_and_leaves_nothing_behind(seed):
     for lane in gate.lanes.values():
         assert (lane.taken, lane.waiting, list(lane.lines), list(lane.present), list(lane.held)) == (0, 0, [], [], [])
         assert 0 < lane.limit < 10**5
+
+
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("calm_s", [0, 30], ids=["on a new edge", "after a calm"])
+def test_a_busy_neighbour_of_the_last_two_servers_is_no_overload(seed, calm_s):
+    site = Model(size=10**6, seed=seed)
+    site.use_instances("a", "b", has_loss=True)
+
+    def send(_):
+        is_disturbed = calm_s + 2 < site.now < calm_s + 30
+        site.send("page", "/", 0.03, idle_s=site.vary(0.3, 0.8) if is_disturbed else 0)
+
+    site.arrivals(0, calm_s + 40, 25, send)
+    site.run(calm_s + 60)
+    assert {visit.outcome for visit in site.visits} == {"served"}
+    assert sorted(visit.took_s for visit in site.visits)[-20] < 1.5

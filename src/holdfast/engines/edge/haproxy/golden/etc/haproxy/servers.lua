@@ -372,6 +372,9 @@ do
   local MIN_PLACES, FIRST_PLACES, SPARE_PLACES = 1, 2, 8
   -- The delay that keeps workers busy without holding up a buyer: this, or half of the usual time.
   local TARGET_MS = 200
+  -- Without a crowd, this much is borne until somebody has to be turned away. The delay may have another cause, such as
+  -- a busy neighbour, and fewer places would then only serve fewer visitors.
+  local BORNE_MS = 800
   -- A window of samples is judged after MIN_WINDOW_MS if it has enough of them, and at the latest after MAX_WINDOW_MS.
   local MIN_WINDOW_MS, MAX_WINDOW_MS, MIN_SAMPLES, MAX_SAMPLES = 100, 2000, 4, 20
   -- No single request outweighs the others.
@@ -415,7 +418,7 @@ do
     -- slowdown_ms: how much longer than usual all requests take for a reason that fewer requests do not cure.
     gate.slowdown_ms, gate.proven, gate.late_share = 0, 0, 0
     gate.calm_demand, gate.calm_demands, gate.answered_ms, gate.started_ms = 0, {}, NEVER, NEVER
-    gate.caught_up_ms, gate.delayed_ms = NEVER, NEVER
+    gate.caught_up_ms, gate.delayed_ms, gate.refused_ms = NEVER, NEVER, NEVER
     gate.overtaken_ms, gate.harmed_ms, gate.stepped_ms, gate.late_probe_ms = NEVER, NEVER, NEVER, NEVER
     gate.quick.limit, gate.quick.full_ms, gate.quick.working = fixed or FIRST_PLACES, NEVER, 1
     gate.slow.limit, gate.slow.full_ms, gate.slow.usual = MIN_PLACES, NEVER, 0
@@ -518,12 +521,12 @@ do
   end
 
   -- Returns the means of a window. A cheap request may bypass the bottleneck, so each counts by its usual time.
-  local function summarize(gate, samples)
+  local function summarize(gate, samples, least_allowed_ms)
     local weights, squared_weights, usual, duration, delay, squared_delay, company = 0, 0, 0, 0, 0, 0, 0
     for _, request in ipairs(samples) do
       local weight = math.min(request.route.usual_ms, MAX_WEIGHT_MS)
       local usual_ms = request.route.usual_ms + gate.slowdown_ms
-      local delay_ms = math.min(request.duration_ms - usual_ms, 4 * math.max(TARGET_MS, usual_ms / 2))
+      local delay_ms = math.min(request.duration_ms - usual_ms, 4 * math.max(least_allowed_ms, usual_ms / 2))
       weights, squared_weights = weights + weight, squared_weights + weight ^ 2
       usual, duration = usual + weight * usual_ms, duration + weight * request.duration_ms
       delay, squared_delay = delay + weight * delay_ms, squared_delay + weight * delay_ms ^ 2
@@ -531,11 +534,12 @@ do
     end
     local means = { usual_ms = usual / weights, delay_ms = delay / weights, company = company / weights }
     means.target_ms = math.max(TARGET_MS, means.usual_ms / 2)
+    means.allowed_ms = math.max(least_allowed_ms, means.target_ms)
     local variance = math.max(squared_delay / weights - means.delay_ms ^ 2, 0)
     -- The delay less its standard error: durations vary by themselves.
     means.sure_delay_ms = means.delay_ms - math.sqrt(variance * squared_weights) / weights
     -- If nearly all delays were capped, they are no outliers.
-    local is_swamped = means.delay_ms > 3 * means.target_ms
+    local is_swamped = means.delay_ms > 3 * means.allowed_ms
     means.duration_ms = math.max(is_swamped and duration / weights or means.usual_ms + means.delay_ms, 1)
     return means
   end
@@ -604,15 +608,19 @@ do
 
   local function judge_window(gate, now)
     local quick, samples = gate.quick, gate.window.samples
-    local means, elapsed_ms = summarize(gate, samples), now - gate.window.began_ms
+    local is_clear_crowd = gate.calm_demand > 0 and quick.demand > CLEAR_CROWD_FACTOR * gate.calm_demand
+    local is_strict = is_clear_crowd or now - gate.refused_ms < WARY_MS
+    local means, elapsed_ms = summarize(gate, samples, is_strict and TARGET_MS or BORNE_MS), now - gate.window.began_ms
     -- Only the first sign of a crowd must be sure.
     local delay_ms = limits.is_full(gate, quick, now) and limits.is_crowd(gate) and means.delay_ms or means.sure_delay_ms
     local is_late, is_delayed = delay_ms > means.target_ms, delay_ms > means.target_ms / 2
     -- By Little's law: the requests that were being worked on, and the number with which the delay would be on target.
     quick.working = math.max(1, means.company * math.min(1, means.usual_ms / means.duration_ms))
-    local fitting = means.company * (means.usual_ms + means.target_ms) / means.duration_ms
-    if is_late or is_delayed and quick.waiting > 0 then
+    local fitting = means.company * (means.usual_ms + means.allowed_ms) / means.duration_ms
+    if delay_ms > means.allowed_ms / (quick.waiting > 0 and 2 or 1) then
       quick.full_ms = now
+    end
+    if is_late or is_delayed and quick.waiting > 0 then
       limits.restrain_slow(gate, #samples, now, now)
     elseif not is_delayed then
       gate.late_streak = nil
@@ -625,7 +633,7 @@ do
     end
     if is_delayed and is_slower_by_itself(gate, means, now) then
       accept_slowdown(gate, means)
-    elseif is_late then
+    elseif delay_ms > means.allowed_ms then
       cut(gate, means, fitting)
     else
       grow(gate, means, fitting, elapsed_ms, now)
@@ -843,7 +851,8 @@ do
     request:decide(true)
   end
 
-  local function refuse(request)
+  local function refuse(gate, request, now)
+    gate.refused_ms = request.lane == gate.quick and not request.has_left and now or gate.refused_ms
     count_present(request, -1)
     request:decide(false)
   end
@@ -897,7 +906,7 @@ do
     if has_room(gate, lane, request.class) then
       admit(gate, request, now)
     elseif lane.waiting >= MAX_WAITING or is_overloaded(gate, lane, now) and is_hopeless(gate, lane, request) then
-      refuse(request)
+      refuse(gate, request, now)
     else
       local line = lane.lines[request.line] or { first = 1, last = 0 }
       lane.line_count = lane.line_count + (line.last == 0 and 1 or 0)
@@ -1022,7 +1031,7 @@ do
         local request = take_first(lane, name)
         -- Nobody is turned away from an application that only pauses or hangs.
         if is_full or gate.fixed or request.has_left then
-          refuse(request)
+          refuse(gate, request, now)
         else
           admit(gate, request, now)
         end
