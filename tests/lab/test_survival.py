@@ -104,7 +104,8 @@ def test_any_one_machine_may_lose_its_power(cluster: LabCluster, measured: Measu
         assert_told(cluster, host)
         print(f"{shop.seconds():.2f} s: {host} is switched on")
         cluster.power("on", host)
-        measured("powered on, healthy again by itself after (s)", cluster.ready(SILENT_REBOOT_S))
+        # The boot and an unbroken run of status would together leave the other machines no processor.
+        measured("powered on, healthy again by itself after (s)", cluster.ready(SILENT_REBOOT_S, pause_s=8))
         shop.shop_calmly(for_s=2)
     assert_gaps(shop, measured, READS_BACK_S, WRITES_BACK_S)
 

@@ -137,19 +137,19 @@ class LabCluster:
         """Return what ``holdfast status`` says."""
         return self.data("status", expect=None)
 
-    def healthy(self, within_s: float = HEALTHY_WITHIN_S) -> Status:
+    def healthy(self, within_s: float = HEALTHY_WITHIN_S, pause_s: float = 0.5) -> Status:
         """Wait until the cluster is healthy; return the status that said so. Fails with the last one."""
         begun = time.monotonic()
         while (status := self.status())["health"] != "healthy":
             if time.monotonic() - begun > within_s:
                 pytest.fail(f"not healthy after {within_s:g} s:\n{describe(status)}")
-            time.sleep(0.5)
+            time.sleep(pause_s)
         return status
 
-    def ready(self, within_s: float = HEALTHY_WITHIN_S) -> float:
+    def ready(self, within_s: float = HEALTHY_WITHIN_S, pause_s: float = 0.5) -> float:
         """Wait until the cluster is healthy; return how long it took (s)."""
         begun = time.monotonic()
-        self.healthy(within_s)
+        self.healthy(within_s, pause_s)
         return time.monotonic() - begun
 
     def leader(self, component: str, within_s: float = 20.0, seen: Status | None = None) -> str:
