@@ -32,7 +32,7 @@ from holdfast.core.contract.thresholds import sessions_per_host
 from holdfast.engines.edge.haproxy import admission, modes, relays, services, web
 from holdfast.engines.edge.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.engines.edge.headers import HEADER_SPELLINGS, RESERVED_HEADERS, STICKY_COOKIE
-from holdfast.engines.edge.priority import session_priority
+from holdfast.engines.edge.priority import autogroup_drop_in
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # The default database and the default cache are the layers named `database` and `cache`. They get the ports above.
@@ -234,7 +234,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_drain_parts() if can_drain(context) else ()),
         File(CONFIG, _render_configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(UNIT, drop_in),
-        session_priority(UNIT),
+        autogroup_drop_in(UNIT),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         *_relay_parts(context),
         *((undrain_step,) if can_drain(context) else ()),

@@ -48,7 +48,7 @@ from holdfast.engines.edge.nginx import access, listeners, rules, uploads
 from holdfast.engines.edge.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.engines.edge.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.engines.edge.nginx.spec import NginxOptions, certificate_names
-from holdfast.engines.edge.priority import session_priority
+from holdfast.engines.edge.priority import autogroup_drop_in
 from holdfast.state.staging_copies import VISITOR_USER, StagingTerms
 
 UNIT, USER = "nginx.service", "www-data"
@@ -216,7 +216,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(RELOAD_PROGRAM, _render("reload.sh.j2", max_worker_sets=MAX_OLD_WORKER_SETS), mode=0o755),
         File(FINISH_PROGRAM, finish_script, mode=0o755),
         systemd_drop_in(UNIT, _render("nginx.service.j2")),
-        session_priority(UNIT),
+        autogroup_drop_in(UNIT),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
 

@@ -11,7 +11,7 @@ from holdfast.core.contract.parts import Directory, Effect, File, Package, Part,
 from holdfast.core.contract.services import ServiceOptions, ServiceProxyTerms, ServiceTerms, services_of
 from holdfast.core.contract.templates import render
 from holdfast.engines.edge.headers import HEADER_SPELLINGS
-from holdfast.engines.edge.priority import session_priority
+from holdfast.engines.edge.priority import autogroup_drop_in
 from holdfast.state.staging_copies import StagingTerms
 
 UNIT, USER = "tlsproxy.service", "haproxy"
@@ -131,6 +131,6 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/undelivered.http", UNDELIVERED_RESPONSE, unit=UNIT, effect=Effect.RELOAD),
         File(CONFIG, config, unit=UNIT, effect=Effect.RELOAD),
         systemd_unit(UNIT, render(__package__, "proxy.service.j2", **values)),
-        session_priority(UNIT),
+        autogroup_drop_in(UNIT),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
     )

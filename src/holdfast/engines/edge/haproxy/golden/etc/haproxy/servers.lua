@@ -372,9 +372,9 @@ do
   local MIN_PLACES, FIRST_PLACES, SPARE_PLACES = 1, 2, 8
   -- The delay that keeps workers busy without holding up a buyer: this, or half of the usual time.
   local TARGET_MS = 200
-  -- Without a crowd, this much is borne until somebody has to be turned away. The delay may have another cause, such as
+  -- Without a crowd, this delay is tolerated until somebody has to be turned away. It may have another cause, such as
   -- a busy neighbour, and fewer places would then only serve fewer visitors.
-  local BORNE_MS = 800
+  local TOLERATED_MS = 800
   -- A window of samples is judged after MIN_WINDOW_MS if it has enough of them, and at the latest after MAX_WINDOW_MS.
   local MIN_WINDOW_MS, MAX_WINDOW_MS, MIN_SAMPLES, MAX_SAMPLES = 100, 2000, 4, 20
   -- No single request outweighs the others.
@@ -534,6 +534,7 @@ do
     end
     local means = { usual_ms = usual / weights, delay_ms = delay / weights, company = company / weights }
     means.target_ms = math.max(TARGET_MS, means.usual_ms / 2)
+    -- Slow requests are restrained above target_ms, and the limit is cut above allowed_ms.
     means.allowed_ms = math.max(least_allowed_ms, means.target_ms)
     local variance = math.max(squared_delay / weights - means.delay_ms ^ 2, 0)
     -- The delay less its standard error: durations vary by themselves.
@@ -610,7 +611,8 @@ do
     local quick, samples = gate.quick, gate.window.samples
     local is_clear_crowd = gate.calm_demand > 0 and quick.demand > CLEAR_CROWD_FACTOR * gate.calm_demand
     local is_strict = is_clear_crowd or now - gate.refused_ms < WARY_MS
-    local means, elapsed_ms = summarize(gate, samples, is_strict and TARGET_MS or BORNE_MS), now - gate.window.began_ms
+    local means = summarize(gate, samples, is_strict and TARGET_MS or TOLERATED_MS)
+    local elapsed_ms = now - gate.window.began_ms
     -- Only the first sign of a crowd must be sure.
     local delay_ms = limits.is_full(gate, quick, now) and limits.is_crowd(gate) and means.delay_ms or means.sure_delay_ms
     local is_late, is_delayed = delay_ms > means.target_ms, delay_ms > means.target_ms / 2
@@ -751,7 +753,7 @@ do
 
   function gates.new(fixed, now)
     local gate = { routes = routes.new_tree(), quick = new_lane(), slow = new_lane(), places = {}, instances = {} }
-    gate.lanes, gate.ticked_ms, gate.counted_ms = { gate.quick, gate.slow }, now, now
+    gate.lanes, gate.counted_ms = { gate.quick, gate.slow }, now
     limits.start(gate, fixed, now)
     return gate
   end
@@ -852,7 +854,9 @@ do
   end
 
   local function refuse(gate, request, now)
-    gate.refused_ms = request.lane == gate.quick and not request.has_left and now or gate.refused_ms
+    if request.lane == gate.quick and not request.has_left then
+      gate.refused_ms = now
+    end
     count_present(request, -1)
     request:decide(false)
   end

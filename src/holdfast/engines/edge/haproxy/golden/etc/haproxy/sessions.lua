@@ -32,6 +32,7 @@ local function now_ms()
   return now.sec * 1000 + now.usec // 1000
 end
 
+-- Unlike is_data_farm, this includes the backends that encrypt for a cache, which have no checks of their own.
 local function has_sessions_to_close(farm)
   return farm:find("^sql_") or farm:find("^cache_")
 end
