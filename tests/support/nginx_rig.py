@@ -57,14 +57,15 @@ class Nginx:
             response = connection.getresponse()
             return Answer(response.status, response.headers, response.read().decode())
 
-    def logged(self, path: str) -> list[dict[str, str]]:
-        """Return the access log's entries for a path, once there is one for each request so far."""
-        marker = f"/{os.urandom(4).hex()}"
-        self.ask(marker)
-        assert holds_within(lambda: marker in self.rig.read(ACCESS_LOG.path), 30)
-        return [
-            entry for entry in map(json.loads, self.rig.read(ACCESS_LOG.path).splitlines()) if entry["uri"] == path
-        ]
+    def logged(self, path: str, count: int = 1) -> list[dict[str, str]]:
+        """Return the access log's entries for a path, once there are ``count``. Each worker has its own buffer."""
+
+        def read() -> list[dict[str, str]]:
+            entries = map(json.loads, self.rig.read(ACCESS_LOG.path).splitlines())
+            return [entry for entry in entries if entry["uri"] == path]
+
+        assert holds_within(lambda: len(read()) >= count, 30), read()
+        return read()
 
 
 def _balancer_of(nginx: Nginx) -> type[BaseHTTPRequestHandler]:

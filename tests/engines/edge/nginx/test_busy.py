@@ -57,7 +57,7 @@ def test_so_does_the_balancer_of_another_host(nginx):
         assert nginx.ask("/detour").status == 503
     finally:
         local_socket.chmod(0o666)
-    assert "busy" in [entry["mode"] for entry in nginx.logged("/detour")]
+    assert "busy" in [entry["mode"] for entry in nginx.logged("/detour", 3)]
     assert len(nginx.requests["/detour"]) == 3
 
 
@@ -109,7 +109,7 @@ def test_a_refusal_is_logged_and_neither_repeated_nor_stored(nginx, kind):
     answers = [nginx.ask(path, KINDS[kind]) for _ in range(2)]
     assert [(answer.status, answer.text) for answer in answers] == [(503, "1"), (503, "2")]
     assert (answers[0].headers["Set-Cookie"], answers[0].headers["Retry-After"]) == ("waits=1", "5")
-    assert [entry["mode"] for entry in nginx.logged(path)] == ["busy"] * 2
+    assert [entry["mode"] for entry in nginx.logged(path, 2)] == ["busy"] * 2
 
 
 def test_an_old_copy_replaces_a_refusal(nginx):
