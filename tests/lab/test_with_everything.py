@@ -36,7 +36,7 @@ from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured
 from tests.support.project import ROOT
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # Sends statements to the application on this very host. Arguments: its name, the statements as JSON.
 POST = '. "/etc/holdfast/app-$1.env"; exec curl --silent --fail --json "$2" "http://$HOST:$PORT/sql"'
@@ -78,11 +78,7 @@ def ids_by_member(cluster: LabCluster, till: Till, table: str) -> list[set[int]]
     return [set(map(int, each.split())) for each in told]
 
 
-@pytest.mark.parametrize(
-    ("till", "other"),
-    [(POSTGRES, MARIADB), pytest.param(MARIADB, POSTGRES, marks=pytest.mark.long)],
-    ids=["postgres", "mariadb"],
-)
+@pytest.mark.parametrize(("till", "other"), [(POSTGRES, MARIADB), (MARIADB, POSTGRES)], ids=["postgres", "mariadb"])
 def test_a_dropped_table_is_restored(cluster: LabCluster, measured: Measured, till: Till, other: Till) -> None:
     """The table is younger than the backup, so it comes from the archived WAL or binlog."""
     rows = set(range(1000))
@@ -147,7 +143,6 @@ def assert_nothing_lost(cluster: LabCluster, measured: Measured, record: Record,
     measured("acknowledged, none lost", record)
 
 
-@pytest.mark.long
 def test_no_upload_is_lost_with_the_host_of_the_writer(cluster: LabCluster, measured: Measured) -> None:
     before, writer = stock(cluster), cluster.leader(MARIADB.database)
     other = next(host for host in cluster.hosts if host != writer)
@@ -181,7 +176,6 @@ def test_no_order_and_no_upload_is_lost_when_all_servers_lose_their_power(
     assert_nothing_lost(cluster, measured, record, before)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("till", [POSTGRES, MARIADB], ids=lambda till: till.engine)
 def test_an_export_is_tried_and_imported_unless_it_is_cut(cluster: LabCluster, tmp_path: Path, till: Till) -> None:
     dump, cut, app = tmp_path / "database.sql.gz", tmp_path / "cut.sql", ("--app", till.app)
