@@ -48,7 +48,7 @@ def environment(made: Design) -> str:
 def test_an_application_is_told_of_all_its_servers_and_may_connect_to_them() -> None:
     made = design()
     assert 'BIG_PAGES_SERVERS="10.5.0.2:4000,10.5.0.3:4000"\n' in environment(made)
-    assert 'CACHE_URL="rediss://' in environment(made)
+    assert 'CACHE_URL="redis://' in environment(made)
     assert [flow for flow in made.flows if flow.port == 4000] == [
         Flow("a", host, "tcp", 4000, "app uses cache-shard of big-pages") for host in ("b", "c")
     ]

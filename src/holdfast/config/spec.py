@@ -75,6 +75,11 @@ class Options(Section, MemoryOptions):
         return False
 
     @property
+    def has_standard_tls_url(self) -> bool:
+        """Whether a database's clients agree on how a URL asks for verified TLS."""
+        return True
+
+    @property
     def has_wal(self) -> bool:
         """Whether the engine offers a write-ahead log to backups."""
         return False
@@ -115,7 +120,7 @@ class ApplicationOptions(DataFolderOptions, Options):
         return self.cache in ("", cache)
 
     def lacks_tls(self, _service: "Layer") -> bool:
-        """Return whether the application connects to a database or a cache without TLS."""
+        """Return whether the application may connect to a database or a cache without TLS."""
         return False
 
     def is_pooled(self, _database: "Layer") -> bool:

@@ -54,8 +54,8 @@ def with_news(**options: str) -> str:
 def test_each_application_has_a_cache_and_a_password_of_its_own() -> None:
     made = design()
     own, other = variables(made, "app")["CACHE_URL"], variables(made, "news")["CACHE_URL"]
-    assert own.startswith("rediss://app:@@cache/app@@@127.0.0.1:5002/0")
-    assert re.match(r"rediss://app:@@cache-cache.news/app@@@127.0.0.1:2\d{4}/0", other)
+    assert own.startswith("redis://:@@cache/app@@@127.0.0.1:5002/0")
+    assert re.match(r"redis://:@@cache-cache.news/app@@@127.0.0.1:2\d{4}/0", other)
     for member, secrets in {"app": "@@cache-cache.news/", "news": "@@cache/"}.items():
         assert not [path for path, text in texts(made, member).items() if secrets in text]
 

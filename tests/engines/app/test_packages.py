@@ -30,6 +30,7 @@ from holdfast.state.authority import issue_certificate, new_authority
 from holdfast.state.vault import Vault
 from tests.support import project
 from tests.support.applications import design, file, refused
+from tests.support.cluster_files import build_design, cluster_file
 from tests.support.fake_wire import FakeWire
 
 EXAMPLE = project.ROOT / "examples/packages/cluster.yaml"
@@ -138,6 +139,25 @@ def test_a_relay_runs_only_for_those_who_ask_and_they_may_reach_it() -> None:
     rules = plain.contexts[Member("app", "a")].egress
     assert ("127.0.0.1", 5003) in next(each.endpoints for each in rules.allowed if each.untrusted.user.name == "app")
     assert {5003, 5004} <= {*rules.private_ports}
+
+
+@pytest.mark.parametrize(
+    ("choice", "url_end", "port", "has_ca"),
+    [
+        ("", ":5003/app", 5000, True),
+        (", database_tls: true", ":5000/app?ssl-ca=/etc/holdfast/ca.crt", 5000, True),
+        (", database_tls: false", ":5003/app", 5003, False),
+    ],
+)
+def test_only_the_urls_of_mariadb_use_the_relay_by_default(choice, url_end, port, has_ca):
+    layers = f"app: {{source: x, command: run{choice}}}, database: {{engine: galera}}"
+    made = build_design(cluster_file(layers, hosts="a"))
+    environment = file(made, "app@a", "/etc/holdfast/app.env")
+    assert f'@127.0.0.1{url_end}"' in environment
+    assert f'DB_PORT="{port}"' in environment
+    assert ("DB_SSL_CA" in environment) == has_ca
+    units = {part.name for part in made.parts[Member("haproxy", "a")] if isinstance(part, Unit)}
+    assert ("sql-relay-database.service" in units) == ("5003" in url_end)
 
 
 def test_the_example_has_a_relay_for_each_engine() -> None:

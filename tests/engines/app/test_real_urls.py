@@ -115,11 +115,12 @@ def use_clients(rig: Rig, environment: list[str], variable: str) -> Iterator[lis
         yield from (line.split("\t", 1) for line in output.stdout.splitlines() if "\t" in line)
 
 
-@pytest.mark.parametrize("has_tls", [True, False], ids=["tls", "plain"])
+@pytest.mark.parametrize("has_tls", [None, True, False], ids=["default", "tls", "plain"])
 @pytest.mark.parametrize("engine", LAYERS)
-def test_clients_take_the_url_as_it_is(engine: str, has_tls: bool, libraries: Path, tmp_path: Path) -> None:
+def test_clients_take_the_url_as_it_is(engine: str, has_tls: bool | None, libraries: Path, tmp_path: Path) -> None:
     option, variable = ("cache_tls", "CACHE_URL") if engine == "valkey" else ("database_tls", "DATABASE_URL")
-    app = f"app: {{source: x, command: run, {option}: {has_tls}}}"
+    choice = "" if has_tls is None else f", {option}: {has_tls}"
+    app = f"app: {{source: x, command: run{choice}}}"
     design = build_design(cluster_file(f"{app}, {LAYERS[engine]}", hosts="a"))
     with running_rig(tmp_path / "rig", design, CLIENT_PACKAGES) as rig:
         mount = ("mount", "--mkdir", "--bind", libraries, tmp_path / "rig/root/libraries")

@@ -1,11 +1,10 @@
 """The user's web application under systemd."""
 
 from holdfast.core.contract.component import Component, Diagnostics, Drills, Leading, Membership, Releases, Rules
-from holdfast.engines.app import private_files, private_folders, source_check
+from holdfast.engines.app import environment, private_files, private_folders, source_check
 from holdfast.engines.app.before_release import prepared_releases_query
 from holdfast.engines.app.build import build, declare, wrap_command, wrap_host_command
 from holdfast.engines.app.check import check
-from holdfast.engines.app.environment import check_references
 from holdfast.engines.app.faults import faults
 from holdfast.engines.app.php import purge_cache_command
 from holdfast.engines.app.probes import inspections, log_files, probes
@@ -45,9 +44,10 @@ component = Component(
     ),
     rules=Rules(
         check=check,
-        check_references=check_references,
+        check_references=environment.check_references,
         weaknesses=weaknesses,
         new_defaults=lambda spec, layer: (
+            *environment.new_defaults(spec, layer),
             *private_folders.new_defaults(spec, layer),
             *private_files.new_defaults(spec, layer),
             *source_check.new_defaults(spec, layer),

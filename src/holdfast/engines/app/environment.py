@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from holdfast.common.quoting import systemd_value
+from holdfast.config.new_defaults import NewDefault
 from holdfast.config.options.parameters import suggest_spelling
-from holdfast.config.spec import Layer, Problem
+from holdfast.config.spec import Layer, Problem, Spec
 from holdfast.core.contract.context import Context
 from holdfast.core.contract.kinds import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms, PooledSqlTerms
 from holdfast.core.contract.parts import Effect, File, escape_marks, operator_secret, value_mark
@@ -59,6 +60,17 @@ def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
     """Return the variables available to the files listed in ``settings``. The values are the same on all hosts."""
     variables = _reference_only_variables(context) | _with_user_variables(context, _common_variables(context))
     return tuple(sorted(variables.items()))
+
+
+def new_defaults(spec: Spec, layer: Layer) -> Iterator[NewDefault]:
+    """Name the URLs that asked for TLS before version 2.1."""
+    options, effect = AppOptions.of(layer), "its own host encrypts for it, and it restarts once"
+    if options.cache_tls is None and cache_layers_by_variable(spec, layer):
+        old_line = f"layers.{layer.name}.cache_tls: true"
+        yield NewDefault(f"{layer.name} gets redis:// URLs, which all clients take", effect, old_line, since=(2, 1))
+    if options.database_tls is None and any(map(options.lacks_tls, spec.of_kind("database"))):
+        old_line = f"layers.{layer.name}.database_tls: true"
+        yield NewDefault(f"{layer.name} gets mysql:// URLs without ssl-ca", effect, old_line, since=(2, 1))
 
 
 def check_references(context: Context) -> Iterator[Problem]:
@@ -184,18 +196,21 @@ def _engine_database_variables(context: Context, *, is_web_server: bool) -> dict
     servers, routes = context.bindings_of(SqlTerms), context.bindings_of(LocalSqlTerms)
     if not servers or not routes:
         return {}
+    options = AppOptions.of(context.layer)
     account, terms, route = servers[0].need.account, servers[0].offer.terms, routes[0].offer
     login = SqlLogin(account, value_mark(terms.secret(account)), route.port, route.terms.replica_port, CA_FILE)
-    if not AppOptions.of(context.layer).database_tls:
-        leader_port, replica_port = route.terms.plain_ports
-        login = replace(login, leader_port=leader_port, replica_port=replica_port, ca_file="")
     if terms.rotation_user and context.spec.rotation is Phase.ACCEPT:
         # The secrets are being rotated, and the next phase will change the account's password before it restarts the
         # application. Until then, the application uses a substitute account that already has the new password.
         new_password = value_mark(new_value_name(terms.secret(account)))
         login = replace(login, rotation_user=terms.rotation_user(account), password=new_password)
-    variables = dict(terms.environment(login))
-    if AppOptions.of(context.layer).database_pooling:
+    # A program that takes the pieces has TLS settings of its own, so it is spared the relay unless it asks for it.
+    direct_pieces = login.connection_variables if options.database_tls is None else {}
+    if options.has_plain_url(context.spec.layers[route.layer]):
+        leader_port, replica_port = route.terms.plain_ports
+        login = replace(login, leader_port=leader_port, replica_port=replica_port, ca_file="")
+    variables = {**terms.environment(login), **direct_pieces}
+    if options.database_pooling:
         variables |= {"DATABASE_DIRECT_URL": variables["DATABASE_URL"], "DB_DIRECT_PORT": variables["DB_PORT"]}
     if is_web_server and (poolers := context.bindings_of(PooledSqlTerms)):
         variables |= terms.environment(replace(login, leader_port=poolers[0].offer.port))

@@ -68,19 +68,20 @@ def podman_run_command(context: Context, *, is_web_server: bool) -> str:
 
 
 def _default_port_routes(context: Context, *, is_web_server: bool) -> Iterator[tuple[int, int]]:
-    """Yield (default port, port on the host) for each database and cache that is used without TLS.
+    """Yield (default port, port on the host) for each database and cache whose TLS the cluster file turns off.
 
     The default port must work too, because many images let the user configure a database's host but not its port.
+    It is not taken unasked, because an image may have a server of its own there.
     """
     options = AppOptions.of(context.layer)
-    if not options.database_tls:
+    if options.database_tls is False:
         databases = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(SqlTerms)}
         for route in context.bindings_of(LocalSqlTerms):
             leader_port, _replica_port = route.offer.terms.plain_ports
             if is_web_server and (poolers := context.bindings_of(PooledSqlTerms)):
                 leader_port = poolers[0].offer.port
             yield databases[route.need.layer].default_port, leader_port
-    if not options.cache_tls:
+    if options.cache_tls is False:
         caches = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(CacheTerms)}
         for cache_route in context.bindings_of(LocalCacheTerms):
             yield caches[cache_route.need.layer].default_port, cache_route.offer.port

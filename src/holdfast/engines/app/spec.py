@@ -288,10 +288,10 @@ class AppOptions(ResourceOptions):
         description="Scheme of the database's URLs, for a program that expects another one: postgres (as on Heroku), "
         "postgresql+psycopg or mysql2.",
     )
-    database_tls: bool = Field(
-        default=True,
-        description="Set to false for a program that cannot be told to use TLS. It then connects unencrypted to a "
-        "relay on its own host, which encrypts the connection to the database.",
+    database_tls: bool | None = Field(
+        default=None,
+        description="Whether the program itself encrypts its connections to the database. If false, a relay on its "
+        "own host does. By default only MariaDB's URLs lead to that relay, because few clients take a CA from them.",
     )
     database_pooling: bool = Field(
         default=False,
@@ -304,10 +304,10 @@ class AppOptions(ResourceOptions):
         description="Set to true if you have checked that the application's driver works behind PgBouncer in "
         "transaction mode. With some drivers, one request's values go into another request's statement.",
     )
-    cache_tls: bool = Field(
-        default=True,
-        description="Set to false for a program that connects to its cache without TLS, or without a user name. The "
-        "router on its own host then encrypts the connection, and the cache accepts the password alone.",
+    cache_tls: bool | None = Field(
+        default=None,
+        description="If true, the cache's URL asks for TLS and names a user, and the cache accepts nothing else. Many "
+        "clients refuse such a URL. Otherwise the router on the program's own host encrypts the connection.",
     )
 
     def with_defaults_of_1_0(self) -> Self:
@@ -354,10 +354,14 @@ class AppOptions(ResourceOptions):
         return (self.host_port if self.image else self.port) or 0
 
     def lacks_tls(self, service: Layer) -> bool:
-        """Return whether the application connects to a database, or to one of its caches, without TLS."""
+        """Return whether the application may connect to a database, or to one of its caches, without TLS."""
         if service.kind == "cache":
             return not self.cache_tls
-        return not self.database_tls and self.database in ("", service.name)
+        return self.has_plain_url(service) and self.database in ("", service.name)
+
+    def has_plain_url(self, database: Layer) -> bool:
+        """Return whether the URLs of a database ask for no TLS."""
+        return not (database.options.has_standard_tls_url if self.database_tls is None else self.database_tls)
 
     def is_pooled(self, database: Layer) -> bool:
         """Return whether the web process connects to a database through a pooler."""

@@ -69,6 +69,11 @@ class GaleraOptions(FirstLayerOptions):
         return 0 if host == self.arbitrator or self.sets_buffer_pool else 40
 
     @property
+    def has_standard_tls_url(self) -> bool:
+        """False: each client has its own name for the CA, and several refuse a name that they do not know."""
+        return False
+
+    @property
     def sets_buffer_pool(self) -> bool:
         """Whether the cluster file sets the size of the buffer pool."""
         return "buffer_pool" in self.model_fields_set

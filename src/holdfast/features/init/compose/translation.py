@@ -109,7 +109,7 @@ def _translate(
     for app in apps:
         if "source" in (options := layers[app.layer]):
             options["exclude"] = _list_env_files(project, cluster_folder / options["source"])
-    # Leave out empty and false options, except `database_tls` and `cache_tls`, whose default is true.
+    # Leave out empty and false options, except `database_tls` and `cache_tls`, for which false is a choice.
     layers = {
         name: {key: value for key, value in options.items() if value or key.endswith("_tls")}
         for name, options in layers.items()

@@ -247,7 +247,8 @@ def _as_application(context: Context) -> Context:
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         # An application normally reaches its database through a local HAProxy with several ports. The copy has no
         # such proxy, so each of those ports is set to the port of the copy's database server.
-        route = Offer(LocalSqlTerms(replica_port=port, plain_ports=(port, port)), port)
+        database = need.layer or context.spec.of_kind("database")[0].name
+        route = Offer(LocalSqlTerms(replica_port=port, plain_ports=(port, port)), port, layer=database)
         bindings.append(Binding(binding.client, binding.client, context.host, route, need))
     other_ports = tuple(other_port for other_port in context.egress.ports if other_port != port)
     layer, egress = staging_layer(context.spec, context.layer), replace(context.egress, ports=other_ports)
