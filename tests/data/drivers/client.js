@@ -4,7 +4,8 @@ const { createInterface } = require("readline");
 const { Client } = require("pg");
 
 async function main() {
-  const client = new Client({ host: "127.0.0.1", port: process.argv[2], user: "app", password: "unused" });
+  const password = process.env.DB_PASSWORD;
+  const client = new Client({ host: "127.0.0.1", port: process.argv[2], user: "app", password });
   await client.connect();
   for await (const line of createInterface({ input: process.stdin })) {
     const [text, number, inTransaction] = JSON.parse(line);

@@ -1,6 +1,6 @@
 <?php
 // client.php PORT: as client.py, with PDO.
-$connection = new PDO("pgsql:host=127.0.0.1;port=$argv[1]", "app", "unused");
+$connection = new PDO("pgsql:host=127.0.0.1;port=$argv[1]", "app", getenv("DB_PASSWORD"));
 while ($line = fgets(STDIN)) {
     [$text, $number, $inTransaction] = json_decode($line);
     try {

@@ -5,6 +5,7 @@ A line is a JSON list of a statement, its number, and whether it gets an explici
 
 import asyncio
 import json
+import os
 import sys
 
 import asyncpg
@@ -13,7 +14,7 @@ import psycopg
 import psycopg2
 
 driver, port = sys.argv[1:]
-LOGIN = {"host": "127.0.0.1", "port": int(port), "user": "app", "password": "unused"}
+LOGIN = {"host": "127.0.0.1", "port": int(port), "user": "app", "password": os.environ["DB_PASSWORD"]}
 
 if driver == "asyncpg":
     loop = asyncio.new_event_loop()

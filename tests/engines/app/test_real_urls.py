@@ -7,9 +7,7 @@ on TLS, and listen in place of their router. The clients come from Debian, PyPI 
 import os
 import shlex
 import subprocess
-import sys
 from collections.abc import Iterator
-from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -20,20 +18,11 @@ from holdfast.host.waiting import holds_within
 from holdfast.state import authority
 from tests.support.cluster_files import build_design, cluster_file
 from tests.support.project import DATA
-from tests.support.rig import CACHE, CLIENT_PACKAGES, Rig, make_values, running_rig
+from tests.support.rig import CLIENT_PACKAGES, Rig, make_values, running_rig
+from tests.support.url_clients import CLIENT_COUNTS, PROGRAMS, fetch_libraries, read_results
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="a rig needs root")]
 
-FROM_PYPI = (
-    *("asyncpg==0.32.0", "celery==5.7.0", "dj-database-url==3.2.0", "django==5.2.20", "django-environ==0.14.0"),
-    *("django-redis==7.0.0", "psycopg[binary]==3.3.11", "psycopg2-binary==2.9.13", "pymysql==1.2.4", "redis==8.2.1"),
-    *("packaging==26.0", "rq==3.1.0", "sqlalchemy==2.1.11"),
-)
-FROM_NPM = (
-    *("bull@4.16.5", "bullmq@6.9.14", "ioredis@6.2.0", "knex@3.3.0", "mysql2@3.27.0", "pg@8.23.1", "redis@6.4.0"),
-    "sequelize@6.37.8",
-)
-LIBRARIES = CACHE / f"clients-{sha256(str((FROM_PYPI, FROM_NPM)).encode()).hexdigest()[:12]}"
 LAYERS = {"valkey": "cache: {}", "postgres": "database: {}", "galera": "database: {engine: galera}"}
 # Each server, with the account `app`, and a command that succeeds once that is ready.
 SERVERS = {
@@ -58,7 +47,6 @@ SERVERS = {
         "mariadb -h 127.0.0.1 -P 5000 -u app -punused --ssl-ca=/etc/holdfast/ca.crt -e 'SELECT 1'",
     ),
 }
-CLIENT_COUNTS = {"valkey": 15, "postgres": 11, "galera": 9}
 # The clients for which no URL can name a CA without breaking another client. The guide lists them.
 NEED_PLAIN_URL = {
     "valkey": {
@@ -68,16 +56,6 @@ NEED_PLAIN_URL = {
     "postgres": set(),
     "galera": {"django-environ", "SQLAlchemy", "PyMySQL", "mysql2", "knex", "Sequelize", "Laravel", "Doctrine"},
 }
-
-
-@pytest.fixture(scope="module")
-def libraries() -> Path:
-    if not (LIBRARIES / "complete").exists():
-        wheels = ("--python-version=3.13", "--only-binary=:all:", f"--target={LIBRARIES}/python", "--upgrade")
-        subprocess.run((sys.executable, "-m", "pip", "install", "--quiet", *wheels, *FROM_PYPI), check=True)
-        subprocess.run(("npm", "install", "--ignore-scripts", f"--prefix={LIBRARIES}", *FROM_NPM), check=True)
-        (LIBRARIES / "complete").touch()
-    return LIBRARIES
 
 
 def start_engine(rig: Rig, design: Design, engine: str) -> list[str]:
@@ -109,21 +87,21 @@ def start_engine(rig: Rig, design: Design, engine: str) -> list[str]:
 def use_clients(rig: Rig, environment: list[str], variable: str) -> Iterator[list[str]]:
     """Yield the name of each client, and its error."""
     search_paths = ("PYTHONPATH=/libraries/python", "NODE_PATH=/libraries/node_modules")
-    for program, name in (("python3", "clients.py"), ("node", "clients.js"), ("php", "clients.php")):
+    for program, name in PROGRAMS.items():
         rig.write(f"/tmp/{name}", (DATA / "url_clients" / name).read_text())
         output = rig.run("env", "-i", "PATH=/usr/bin", *search_paths, *environment, program, f"/tmp/{name}", variable)
-        yield from (line.split("\t", 1) for line in output.stdout.splitlines() if "\t" in line)
+        yield from read_results(output.stdout)
 
 
 @pytest.mark.parametrize("has_tls", [None, True, False], ids=["default", "tls", "plain"])
 @pytest.mark.parametrize("engine", LAYERS)
-def test_clients_take_the_url_as_it_is(engine: str, has_tls: bool | None, libraries: Path, tmp_path: Path) -> None:
+def test_clients_take_the_url_as_it_is(engine: str, has_tls: bool | None, tmp_path: Path) -> None:
     option, variable = ("cache_tls", "CACHE_URL") if engine == "valkey" else ("database_tls", "DATABASE_URL")
     choice = "" if has_tls is None else f", {option}: {has_tls}"
     app = f"app: {{source: x, command: run{choice}}}"
     design = build_design(cluster_file(f"{app}, {LAYERS[engine]}", hosts="a"))
     with running_rig(tmp_path / "rig", design, CLIENT_PACKAGES) as rig:
-        mount = ("mount", "--mkdir", "--bind", libraries, tmp_path / "rig/root/libraries")
+        mount = ("mount", "--mkdir", "--bind", fetch_libraries(), tmp_path / "rig/root/libraries")
         subprocess.run((*rig.enter, "--mount", *mount), check=True)
         results = list(use_clients(rig, start_engine(rig, design, engine), variable))
     errors = {name: error for name, error in results if error}

@@ -4,7 +4,6 @@ import json
 import os
 import shutil
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,23 +17,18 @@ from holdfast.engines.app.pooled_drivers import TRIED_DRIVERS
 from holdfast.engines.database.pgbouncer.spec import PoolerNames
 from holdfast.host.waiting import holds_within
 from holdfast.state import authority
+from tests.support import drivers
 from tests.support.cluster_files import build_design, cluster_file
+from tests.support.drivers import READ, RIGHT_RESULT
 from tests.support.project import DATA, ROOT
 from tests.support.rig import Rig, make_values, running_rig
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason="a rig needs root")]
 
-PACKAGES = (
-    *("node-pg", "nodejs", "pgbouncer", "php-cli", "php-pgsql", "postgresql"),
-    *("python3-asyncpg", "python3-pg8000", "python3-psycopg", "python3-psycopg2"),
-)
+PACKAGES = tuple(sorted((*drivers.PACKAGES, "pgbouncer", "postgresql")))
 DESIGN = build_design(cluster_file("app: {source: x, command: run, database_pooling: true}, database: {}", hosts="a"))
 POOLER = PoolerNames(DESIGN.spec.layers["app"])
-CLIENTS = {"node-postgres": ("node", "/drivers/client.js"), "PDO": ("php", "/drivers/client.php")}
 PROGRAMS = "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin); "
-READ, DELETED = range(1, 501), range(501, 1001)
-# More statements than a driver or the pooler keeps, so that both have to close some.
-INSERTED = range(1001, 1601)
 
 
 def as_user(name: str) -> tuple[str, ...]:
@@ -42,7 +36,7 @@ def as_user(name: str) -> tuple[str, ...]:
 
 
 def client_argv(driver: str, port: int) -> tuple[str, ...]:
-    return (*CLIENTS.get(driver, ("python3", "/drivers/client.py", driver)), str(port))
+    return ("env", "DB_PASSWORD=unused", *drivers.client_argv(driver, port, "/drivers"))
 
 
 @dataclass(frozen=True)
@@ -55,21 +49,8 @@ class Database:
         return self.rig.run("psql", "-qAt", login, "--command", statement, check=check).stdout.strip()
 
     def read_while_deleting(self, driver: str, port: int) -> tuple[list[list[str]], list[int]]:
-        """Return the answers that five clients at once got, and the rows that are left."""
-        self.sql("TRUNCATE items; INSERT INTO items SELECT generate_series(1, 1000)")
-        scripts = [
-            *[[("SELECT id FROM items WHERE id = $1", row, False) for row in READ]] * 3,
-            [("DELETE FROM items WHERE id = $1 RETURNING id", row, False) for row in DELETED],
-            [(f"INSERT INTO items VALUES ({row} + $1) RETURNING id", 0, True) for row in INSERTED],
-        ]
-
-        def run(script: list[tuple[str, int, bool]]) -> list[str]:
-            lines = "".join(json.dumps(line) + "\n" for line in script)
-            return self.rig.run(*client_argv(driver, port), stdin=lines).stdout.splitlines()
-
-        with ThreadPoolExecutor(len(scripts)) as threads:
-            answers = list(threads.map(run, scripts))
-        return answers, list(map(int, self.sql("SELECT id FROM items ORDER BY id").split()))
+        argv = client_argv(driver, port)
+        return drivers.read_while_deleting(self.sql, lambda lines: self.rig.run(*argv, stdin=lines).stdout)
 
 
 @pytest.fixture(scope="module")
@@ -96,14 +77,10 @@ def database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
         assert holds_within(lambda: made.sql("SELECT 1", "postgres", check=False) == "1", 180, 0.5)
         made.sql("CREATE USER app PASSWORD 'unused'", "postgres")
         made.sql("CREATE DATABASE app OWNER app", "postgres")
-        made.sql("CREATE TABLE items (id int PRIMARY KEY)")
         rig.run("install", "-d", "-o", POOLER.user, POOLER.run_dir)
         rig.start("pooler", *as_user(POOLER.user), "/usr/sbin/pgbouncer", f"{POOLER.config_dir}/pgbouncer.ini")
         assert holds_within(lambda: made.sql("SELECT 1", port=POOLER.port, check=False) == "1", 60, 0.5)
         yield made
-
-
-RIGHT_RESULT = ([list(map(str, rows)) for rows in (READ, READ, READ, DELETED, INSERTED)], [*READ, *INSERTED])
 
 
 @pytest.mark.parametrize("driver", TRIED_DRIVERS)
