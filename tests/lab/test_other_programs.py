@@ -145,10 +145,16 @@ def test_an_uploaded_sqlite_file_stops_no_release(cluster, tmp_path):
     store = cluster.lab.shell_argv("b", (*AS_APP, "dd", "status=none", f"of={upload}"))
     subprocess.run(store, input=(tmp_path / "upload").read_bytes(), check=True)
     (cluster.folder / "pooled/version").write_text(str(time.time()))
+    # A timer runs this search.
+    search = ("systemctl", "start", "app-sqlite.service")
     try:
-        cluster.holdfast("apply", "-y", timeout_s=900)
+        for _ in range(2):
+            cluster.inside("b", *search, check=False)
+        cluster.holdfast("apply", "-y")
+        cluster.holdfast("release", "--app", "app", "-y", timeout_s=900)
     finally:
         cluster.inside("b", *AS_APP, "rm", upload)
+        cluster.inside("b", *search)
 
 
 def test_a_host_whose_sshd_turns_us_away_is_not_given_up(cluster, tmp_path):
