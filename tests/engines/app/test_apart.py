@@ -73,19 +73,20 @@ def test_who_comes_later_changes_nothing_of_what_others_have() -> None:
     assert len(changed) == 1
 
 
-def test_a_cache_without_tls_takes_the_password_alone_and_changes_nothing_for_others() -> None:
-    usual, plain = design(), design(with_news(cache_tls="false"))
-    assert re.fullmatch(
-        r"redis://:@@cache-cache.news/app@@@127.0.0.1:2\d{4}/0", variables(plain, "news")["CACHE_URL"]
-    )
-    default_user, app_user, *_ = texts(plain, "cache.news")["/etc/valkey/cache.news/users.acl"].splitlines()
+def test_a_cache_takes_the_password_alone_unless_its_application_demands_tls() -> None:
+    usual, strict = design(), design(with_news(cache_tls="true"))
+    acl_file = "/etc/valkey/cache.news/users.acl"
+    default_user, app_user, *_ = texts(usual, "cache.news")[acl_file].splitlines()
     assert default_user == app_user.replace("user app on", "user default on")
-    router = texts(plain, "haproxy")["/etc/haproxy/haproxy.cfg"]
-    assert re.findall(r"track (cache\S+) ssl verify required", router) == [
-        f"cache_primary-cache.news/{host}" for host in "abc"
-    ]
+    assert texts(strict, "cache.news")[acl_file].startswith("user default off")
+    found = variables(strict, "news")
+    tls = "ssl_ca_certs=/etc/holdfast/ca.crt&ssl_cert_reqs=required"
+    assert re.fullmatch(rf"rediss://app:@@cache-cache.news/app@@@127.0.0.1:2\d{{4}}/0\?{tls}", found["CACHE_URL"])
+    assert found["NODE_EXTRA_CA_CERTS"] == "/etc/holdfast/ca.crt"
+    router = texts(strict, "haproxy")["/etc/haproxy/haproxy.cfg"]
+    assert re.findall(r"track (cache\S+) ssl verify required", router) == [f"cache_primary/{host}" for host in "abc"]
     for member in ("app", "valkey", "firewall"):
-        assert texts(plain, member) == texts(usual, member)
+        assert texts(strict, member) == texts(usual, member)
 
 
 def test_a_queue_has_a_cache_beside_that_of_pages() -> None:

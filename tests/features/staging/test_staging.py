@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -69,7 +70,7 @@ def test_a_copy_has_no_secret_of_production_and_no_way_to_its_data(engine: str) 
     relay = after.parts[Member("exim", "b")]
     assert any("queue=catch.staging_app" in each.content for each in relay if isinstance(each, File))
     environment = files["/etc/holdfast/app-staging_app.env"]
-    assert f"@127.0.0.1:{reach.own_ports[1]}/app?" in environment
+    assert re.search(rf'@127.0.0.1:{reach.own_ports[1]}/app[?"]', environment)
     assert 'URL="https://staging.example.org/"' in environment
     assert "staging" not in environment.partition("OWNER=")[2].partition("\n")[0]
     assert not [path for path in files if "cron" in path]
