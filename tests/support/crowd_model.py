@@ -23,12 +23,20 @@ class Workers:
         self.model, self.size, self.busy, self.queue = model, size, 0, deque()
 
     def work(self, duration_s: float, done: Callable[[], None]) -> None:
-        self.queue.append((duration_s, done))
+        job = (duration_s, done, next(self.model.numbers))
+        self.queue.append(job)
+        if self.model.queue_timeout_s:
+            self.model.at(self.model.now + self.model.queue_timeout_s, partial(self._give_up, job))
         self._start()
+
+    def _give_up(self, job: tuple) -> None:
+        if job in self.queue:
+            self.queue.remove(job)
+            job[1](has_failed=True)
 
     def _start(self) -> None:
         while self.queue and self.busy < self.size:
-            duration_s, done = self.queue.popleft()
+            duration_s, done, _ = self.queue.popleft()
             self.busy += 1
             self.model.at(self.model.now + duration_s, partial(self._end, done))
 
@@ -90,6 +98,8 @@ class Model:
     now: float = 0.0
     paused_until_s: float = 0.0
     slowdown_s: float = 0.0
+    # A request that has waited this long for a worker gets an error, as do all visits of the kind "broken".
+    queue_timeout_s: float = 0.0
     is_leader_changing: bool = False
     probe_s: float = 0.002
     visits: list[Visit] = field(default_factory=list)
@@ -138,7 +148,7 @@ class Model:
             return
         began_s = self.now
 
-        def go_on() -> None:
+        def go_on(**_: bool) -> None:
             self._probe(gate, names[1:], max(slowest_s, self.now - began_s))
 
         if self.bottleneck == "database":
@@ -167,13 +177,16 @@ class Model:
         self.in_flight[name] += 1
         self.most_in_flight = max(self.most_in_flight, self.in_flight[name])
 
-        def answer() -> None:
+        def answer(has_failed: bool) -> None:
             self.in_flight[name] -= 1
             if self.now - visit.began_s <= PATIENCE_S + idle_s:
-                visit.outcome, visit.took_s = "served", self.now - visit.began_s
-            self.gates.leave(gate, request, True, self._now_ms)
+                visit.outcome, visit.took_s = "failed" if has_failed else "served", self.now - visit.began_s
+            self.gates.leave(gate, request, not has_failed, self._now_ms)
 
-        self._servers[name].work(work_s, lambda: self.at(self.now + idle_s + self.slowdown_s, answer))
+        def done(has_failed: bool = False) -> None:
+            self.at(self.now + idle_s + self.slowdown_s, partial(answer, has_failed or visit.kind == "broken"))
+
+        self._servers[name].work(work_s, done)
 
     def arrivals(self, begin_s: float, end_s: float, rate: float, send: Callable[[int], None]) -> None:
         """Call ``send`` with a new number at random moments, ``rate`` times a second on average."""

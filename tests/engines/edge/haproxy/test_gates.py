@@ -76,6 +76,35 @@ def test_the_limit_does_not_creep_up_in_a_long_crowd(name):
     assert site.served("buyer", 300, 400, 1 + 2 * site.page_s) >= 0.95
 
 
+@pytest.mark.parametrize(("timeout_s", "buyers_share"), [(0.4, 0.98), (0.15, 0.9)])
+def test_an_application_with_a_time_limit_gets_no_more_than_it_can_answer(timeout_s, buyers_share):
+    site = Site("database", queue_timeout_s=timeout_s, seed=1)
+    for begin_s, end_s, load in ((0, 20, 0.4), (20, 30, 0.9), (30, 60, 1.2), (60, 90, 3), (90, 110, 0.5)):
+        site.pages(begin_s, end_s, load)
+    site.buyers(0, 90)
+    site.run(120)
+    assert site.use(65, 90) >= 0.9
+    assert site.served("buyer", 65, 90) >= buyers_share
+    assert site.served("page", 95, 110) >= 0.99
+
+
+def test_errors_at_a_cold_start_turn_nobody_away():
+    site = Site("workers")
+    site.pages(0, 40, 0.75)
+    site.arrivals(0.5, 2.5, site.capacity, lambda number: site.send("broken", f"/product/{number}", 0.002))
+    site.run(50)
+    assert site.served("page", 0, 40) == 1
+
+
+def test_errors_that_load_does_not_cause_cost_no_places():
+    site = Site("workers")
+    site.pages(0, 20, 0.4)
+    site.pages(20, 60, 1.5)
+    site.arrivals(20, 60, site.capacity, lambda number: site.send("broken", f"/product/{number}", 0.002))
+    site.run(70)
+    assert site.use(25, 60) >= 0.9
+
+
 @every_site
 def test_nobody_is_turned_away_below_capacity(name):
     site = Site(name, paused_until_s=3)

@@ -406,10 +406,17 @@ do
   -- Any site has late responses. Slow requests are blamed for MIN_SAMPLES in a row. Those must also span HICCUP_MS,
   -- unless there are over USUAL_FACTOR times as many slow requests as on average within about USUAL_MEMORY_MS.
   local HICCUP_MS, USUAL_FACTOR, USUAL_MEMORY_MS = 2000, 1.5, 20000
+  -- An application with time limits of its own answers a crowd with errors instead of delays. After FAILING_SECONDS with
+  -- this share of them, it gets HEADROOM times the places that its good answers need. Each good second raises that.
+  local FAILING_SHARE, FAILING_SECONDS, HEADROOM, RISE = 0.05, 3, 1.1, 1.03
   local NEVER = -math.huge
 
   local function new_window(now)
     return { began_ms = now, samples = {} }
+  end
+
+  local function new_outcomes()
+    return { failed = 0, answered = 0, usual_ms = 0, duration_ms = 0 }
   end
 
   -- `fixed` is the number of places for each instance if the cluster file says it.
@@ -422,6 +429,7 @@ do
     gate.overtaken_ms, gate.harmed_ms, gate.stepped_ms, gate.late_probe_ms = NEVER, NEVER, NEVER, NEVER
     gate.quick.limit, gate.quick.full_ms, gate.quick.working = fixed or FIRST_PLACES, NEVER, 1
     gate.slow.limit, gate.slow.full_ms, gate.slow.usual = MIN_PLACES, NEVER, 0
+    gate.outcomes, gate.failing_seconds, gate.useful_places = new_outcomes(), 0, 0
   end
 
   function limits.count_instances(gate, count)
@@ -476,6 +484,28 @@ do
     return gate.quick.demand > CROWD_FACTOR * gate.calm_demand
   end
 
+  function limits.note_failure(gate, request)
+    if request.lane == gate.quick and routes.is_known(request.route) and not gate.is_disturbed then
+      gate.outcomes.failed = gate.outcomes.failed + 1
+    end
+  end
+
+  -- To be called each second. Errors that load does not cause cost no places, because the good answers still use all.
+  function limits.review_failures(gate, elapsed_ms, now)
+    local seen = gate.outcomes
+    gate.outcomes = new_outcomes()
+    local is_failing = seen.answered >= MIN_SAMPLES and seen.failed > math.max(1, FAILING_SHARE * seen.answered)
+    gate.failing_seconds = is_failing and limits.is_crowd(gate) and gate.failing_seconds + 1 or 0
+    -- The best recent second counts, so that a short outage does not set the ceiling.
+    gate.useful_places = math.max(seen.usual_ms / elapsed_ms, gate.useful_places * math.exp(-elapsed_ms / LAPSE_MS))
+    if gate.failing_seconds >= (gate.ceiling and 1 or FAILING_SECONDS) and not gate.fixed then
+      local places = math.max(HEADROOM * gate.useful_places, seen.duration_ms / elapsed_ms / 1.5)
+      gate.ceiling, gate.trend = places + gate.instance_count * MIN_PLACES, nil
+    elseif gate.ceiling then
+      gate.ceiling = limits.is_wary(gate, now) and gate.ceiling * RISE or nil
+    end
+  end
+
   function limits.is_overtaken(gate, request)
     return request.admitted_ms < gate.overtaken_ms and not gate.is_disturbed
   end
@@ -491,6 +521,9 @@ do
     end
     route.long_streak, request.duration_ms, gate.answered_ms = 0, duration_ms, now
     if request.lane == gate.quick and routes.is_known(route) and not request.is_first then
+      local seen = gate.outcomes
+      seen.answered, seen.duration_ms = seen.answered + 1, seen.duration_ms + duration_ms
+      seen.usual_ms = seen.usual_ms + route.usual_ms + gate.slowdown_ms
       table.insert(gate.window.samples, request)
       gate.overtaken_ms = math.max(gate.overtaken_ms, request.admitted_ms - OVERTAKEN_MS)
     elseif request.lane == gate.slow or request.is_first then
@@ -660,6 +693,10 @@ do
     elseif elapsed_ms >= (is_enough and MIN_WINDOW_MS or MAX_WINDOW_MS) then
       judge_window(gate, now)
       gate.window = new_window(now)
+    end
+    if gate.ceiling and gate.quick.limit >= gate.ceiling then
+      gate.quick.limit = gate.ceiling
+      gate.quick.full_ms = gate.quick.taken + 1 >= gate.ceiling and now or gate.quick.full_ms
     end
   end
 
@@ -984,6 +1021,8 @@ do
     request.has_left = true
     if is_answered and request.admitted_ms then
       limits.note_response(gate, request, now)
+    elseif request.admitted_ms then
+      limits.note_failure(gate, request)
     end
     if request.is_first then
       routes.end_first(request.route)
@@ -1054,6 +1093,7 @@ do
         lane.arrived_ms, lane.admitted = 0, 0
       end
       limits.note_demand(gate, elapsed_ms, now)
+      limits.review_failures(gate, elapsed_ms, now)
     end
   end
 
