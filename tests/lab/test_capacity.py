@@ -1,5 +1,6 @@
 """How many visitors a cluster serves: the same figure again and again, and what is at its limit, made on purpose."""
 
+import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -77,6 +78,22 @@ def test_the_same_number_is_found_three_times(cluster: LabCluster, measured: Mea
     measured("requests a second served in time", ", ".join(f"{each:.0f}" for each in found))
     with measured.in_time():
         assert max(found) - min(found) <= SPREAD * max(found)
+
+
+def test_a_crowd_beyond_the_capacity_leaves_the_site_serving(cluster: LabCluster, measured: Measured) -> None:
+    """This computer can overload only a slow page. The shop answers it with an error if it waits for too long."""
+    with slow_statement(cluster, PAUSE):
+        done = cluster.holdfast("drill", "load", "-y", *ORDERS, "-o", "json", timeout_s=600)
+    found = json.loads(done.stdout)
+    crowd, visitors = found["crowd"], found["crowd"]["visitors"]
+    unserved_count = sum(visitors[kind] for kind in ("failed", "turned_away", "late"))
+    served_per_s = (visitors["requests"] - unserved_count) / crowd["duration_s"]
+    capacity_per_s = found["capacity"][0]["per_s"]
+    measured("requests a second", f"{served_per_s:.0f} of {crowd['rate_per_s']:.0f}; capacity {capacity_per_s:.0f}")
+    measured("failed", f"{visitors['failed']} of {visitors['requests']}")
+    assert visitors["turned_away"]
+    with measured.in_time():
+        assert served_per_s >= 0.8 * capacity_per_s
 
 
 @pytest.mark.parametrize(

@@ -69,6 +69,13 @@ def test_a_leader_that_is_cut_off_with_its_clients_loses_nothing(cluster: LabClu
             measured(f"{path['name']}: longest gap (s)", path["longest_gap_s"])
 
 
+@pytest.mark.long
+def test_the_shop_goes_on_serving_a_crowd(cluster: LabCluster, measured: Measured) -> None:
+    promises = {each["sentence"]: each["measured"] for each in played(cluster, measured, "crowd")["promises"]}
+    for name in ("the site goes on serving a crowd", "buyers place their orders"):
+        measured(name, promises[name])
+
+
 def wait_for_fault(drill: "subprocess.Popen[str]", before: set[str]) -> float:
     """Wait until a drill has made a table of its own on this computer; return when (s, monotonic).
 
