@@ -54,8 +54,8 @@ def with_news(**options: str) -> str:
 def test_each_application_has_a_cache_and_a_password_of_its_own() -> None:
     made = design()
     own, other = variables(made, "app")["CACHE_URL"], variables(made, "news")["CACHE_URL"]
-    assert own.startswith("redis://:@@cache/app@@@127.0.0.1:5002/0")
-    assert re.match(r"redis://:@@cache-cache.news/app@@@127.0.0.1:2\d{4}/0", other)
+    assert own.startswith("redis://app:@@cache/app@@@127.0.0.1:5002/0")
+    assert re.match(r"redis://app:@@cache-cache.news/app@@@127.0.0.1:2\d{4}/0", other)
     for member, secrets in {"app": "@@cache-cache.news/", "news": "@@cache/"}.items():
         assert not [path for path, text in texts(made, member).items() if secrets in text]
 
@@ -79,6 +79,7 @@ def test_a_cache_takes_the_password_alone_unless_its_application_demands_tls() -
     default_user, app_user, *_ = texts(usual, "cache.news")[acl_file].splitlines()
     assert default_user == app_user.replace("user app on", "user default on")
     assert texts(strict, "cache.news")[acl_file].startswith("user default off")
+    assert variables(design(with_news(cache_tls="false")), "news")["CACHE_URL"].startswith("redis://:@@")
     found = variables(strict, "news")
     tls = "ssl_ca_certs=/etc/holdfast/ca.crt&ssl_cert_reqs=required"
     assert re.fullmatch(rf"rediss://app:@@cache-cache.news/app@@@127.0.0.1:2\d{{4}}/0\?{tls}", found["CACHE_URL"])

@@ -364,7 +364,7 @@ def test_an_application_is_told_where_its_data_is() -> None:
     tls = "sslmode=verify-full&sslrootcert=/etc/holdfast/ca.crt"
     assert found["DATABASE_URL"] == f'"postgresql://app:@@database/app@@@127.0.0.1:5000/app?{tls}"'
     assert found["DATABASE_REPLICA_URL"] == f'"postgresql://app:@@database/app@@@127.0.0.1:5001/app?{tls}"'
-    assert found["CACHE_URL"] == '"redis://:@@cache/app@@@127.0.0.1:5002/0"'
+    assert found["CACHE_URL"] == '"redis://app:@@cache/app@@@127.0.0.1:5002/0"'
     assert (found["HOST"], found["PORT"]) == ('"10.5.0.2"', '"8000"')
 
 

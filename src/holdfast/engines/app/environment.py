@@ -223,8 +223,10 @@ def _cache_variables(context: Context) -> dict[str, str]:
         terms, port = cache_terms_and_port(context, layer)
         location = f":{value_mark(terms.secret)}@127.0.0.1:{port}/0"
         if terms.has_plain_clients:
-            # Without TLS, the URL scheme loses its trailing "s".
-            urls[name] = f"{terms.scheme.removesuffix('s')}://{location}"
+            # Without TLS, the URL scheme loses its trailing "s". valkey-cli takes no URL with an empty user name, but
+            # the programs for which the file turns TLS off may know no user names.
+            user = terms.user if AppOptions.of(context.layer).cache_tls is None else ""
+            urls[name] = f"{terms.scheme.removesuffix('s')}://{user}{location}"
         else:
             # Celery refuses a URL without ssl_cert_reqs, and redis-py refuses any parameter that it does not know.
             urls[name] = f"{terms.scheme}://{terms.user}{location}?ssl_ca_certs={CA_FILE}&ssl_cert_reqs=required"

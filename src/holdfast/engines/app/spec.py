@@ -306,8 +306,8 @@ class AppOptions(ResourceOptions):
     )
     cache_tls: bool | None = Field(
         default=None,
-        description="If true, the cache's URL asks for TLS and names a user, and the cache accepts nothing else. "
-        "Many clients refuse such a URL. Otherwise the router on the program's own host encrypts the connection.",
+        description="If true, the cache's URL asks for TLS, and the cache accepts nothing else. Many clients refuse "
+        "such a URL. Otherwise the router on the program's own host encrypts. If false, the URL also names no user.",
     )
 
     def with_defaults_of_1_0(self) -> Self:
