@@ -61,10 +61,10 @@ def test_what_cannot_be_two_sites_is_refused(old: str, new: str, said: str) -> N
         build_spec(FILE.replace(old, new))
 
 
-def test_the_dcs_and_the_cache_never_leave_their_site() -> None:
+def test_elections_never_leave_their_site() -> None:
     between = {flow.port for flow in design().flows if flow.source and "z" in (flow.source, flow.target)}
-    assert {5432, 8008, 8470} <= between
-    assert between.isdisjoint({2379, 2380, 6379, 26379})
+    assert {5432, 6379, 8008, 8470} <= between
+    assert between.isdisjoint({2379, 2380, 26379})
 
 
 def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count: int = 0) -> dict[Member, Reading]:
@@ -72,9 +72,8 @@ def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count
     reports = {
         each: Report(term.number, each == writer, False, each != writer, [], 100 - lag_s, {}, count) for each in hosts
     }
-    view = SiteView(
-        100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()}
-    )
+    messages = {name: Message(term, True, {"database": each, "cache": each}) for name, each in reports.items()}
+    view = SiteView(100.0, term, True, messages)
     answer = {"now": 100.0, "view": records.dump(view)}
     asked = (Member("sitekeeper", host) for host in hosts)
     return {each: design().components["sitekeeper"].probes(design().contexts[each])[0].read(answer) for each in asked}

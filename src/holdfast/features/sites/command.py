@@ -21,7 +21,7 @@ def site_switch(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.SITE_SWITCH_TIMEOUT_S,
 ) -> None:
-    """Put a site in charge. Without --lost, the databases lose nothing. To switch back, use the same command."""
+    """Put a site in charge. Without --lost, no data is lost. To switch back, use the same command."""
     design = open_design(file)
     site_names = [site.name for site in design.spec.sites]
     if to not in site_names:

@@ -89,7 +89,7 @@ def plan_site_switch(
         return [member for member in new_site_readings if not _is_serving(current[member], term)]
 
     if is_other_lost:
-        reason = _describe_data_loss(new_site_readings, old_site_readings, target_site, other_site)
+        reason = _describe_data_loss(design, new_site_readings, old_site_readings, target_site, other_site)
         reason += f". So that no id is given twice, each counter of a database skips {MARGIN_TEXT}"
     else:
         reason = f"{other_site} stops writing, {target_site} catches up, then takes writes"
@@ -98,7 +98,7 @@ def plan_site_switch(
         make_argv(term),
         description=f"term {term.number}: {target_site} takes over from {other_site}",
         reason=reason,
-        interruption=_CACHES_NOTE if is_other_lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
+        interruption=_CACHES_NOTE if is_other_lost else "writes pause for a few seconds",
         pending=list_pending_members,
     )
     steps: tuple[Task, ...] = (promote_task,)
@@ -200,7 +200,7 @@ def find_replicated_until(readings: Readings) -> dict[str, datetime]:
 
 
 def _describe_data_loss(
-    new_site_readings: Readings, old_site_readings: Readings, new_name: str, old_name: str
+    design: Design, new_site_readings: Readings, old_site_readings: Readings, new_name: str, old_name: str
 ) -> str:
     warning = (
         f"Data that only {old_name} has is lost. If {old_name} still runs but neither {new_name} "
@@ -225,6 +225,7 @@ def _describe_data_loss(
         for layer in reading.facts[site_state.NOT_WRITING_FACT].split(", ")
         if layer
     }
-    for layer in sorted(read_only_layers.difference(replicated_until)):
+    caches = (layer.name for layer in design.spec.of_kind("cache"))
+    for layer in sorted(read_only_layers.difference(replicated_until, caches)):
         sentences.append(f"{new_name} does not report a complete copy of {layer}: much of it may be missing")
     return ". ".join((*sentences, warning))

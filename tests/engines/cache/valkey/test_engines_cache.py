@@ -80,7 +80,7 @@ def test_the_routers_check_may_do_what_it_asks_and_no_more() -> None:
     files = [part for part in made.parts[Member("valkey", "a")] if isinstance(part, File)]
     acl = next(part.content for part in files if part.path.endswith("users.acl"))
     rights = next(line.split()[4:] for line in acl.splitlines() if line.startswith("user probe "))
-    keys = ["~holdfast:check", "~holdfast:leaving"]
+    keys = ["~holdfast:check", "~holdfast:leaving", "~holdfast:standby"]
     assert rights == ["resetkeys", "resetchannels", *keys, "-@all", "+ping", "+info", "+del", "+exists"]
 
 

@@ -5,14 +5,24 @@ from dataclasses import replace
 
 from holdfast.config.spec import ApplicationOptions, Host, Layer, Spec
 from holdfast.core.contract.context import Context, Declaration, Offer, Peer
-from holdfast.core.contract.hooks.site_state import STANDBY
+from holdfast.core.contract.hooks.site_state import REPORTS_FOLDER
 from holdfast.core.contract.kinds import CacheTerms, ClientProgram
-from holdfast.core.contract.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
-from holdfast.core.contract.programs import launcher_file
+from holdfast.core.contract.parts import (
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    Unit,
+    running_unit,
+    systemd_drop_in,
+    value_mark,
+)
+from holdfast.core.contract.programs import code_digest_file, launcher_file
 from holdfast.core.contract.task import Task, until_role_left
 from holdfast.core.contract.templates import MANAGED_HEADER, render
 from holdfast.core.contract.tls_files import tls_files
-from holdfast.engines.cache.valkey.names import TOOL, CacheNames, names_of
+from holdfast.engines.cache.valkey.names import TOOL, names_of
 from holdfast.engines.cache.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.engines.damaged_data import PROGRAM
 from holdfast.engines.memory_claims import memory_claims
@@ -22,6 +32,8 @@ KEPT_DAYS = 14
 CHECK_KEY = "holdfast:check"
 # `service/switchover.py` sets this key, to keep the routers away.
 LEAVING_KEY = "holdfast:leaving"
+# `service/site.py` sets this one at the standby site.
+STANDBY_KEY = "holdfast:standby"
 ACL_USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 
@@ -37,8 +49,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
+    site_peers = (Peer(names.port, "the keys move in a site switch", between_sites=True),) if spec.sites else ()
     offers = (Offer(_cache_terms(spec, layer), names.port),) if host.name in layer.hosts else ()
-    return Declaration(offers, peers=peers)
+    return Declaration(offers, peers=peers + site_peers)
 
 
 def _has_clients_without_tls(spec: Spec, layer: Layer) -> bool:
@@ -51,9 +64,10 @@ def _cache_terms(spec: Spec, layer: Layer) -> CacheTerms:
     # nonexistent key. That changes nothing, but succeeds only on a primary that accepts writes. A replica refuses it,
     # and so does a primary that has lost all its replicas. After a refusal, QUIT ends the connection at once, so that
     # the check does not wait for its timeout.
+    closing_keys = f"{LEAVING_KEY} {STANDBY_KEY}" if spec.sites else LEAVING_KEY
     checks = (
         (f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"),
-        (f"DEL {CHECK_KEY}\r\nEXISTS {LEAVING_KEY}\r\nQUIT", ":0\r\n:0"),
+        (f"DEL {CHECK_KEY}\r\nEXISTS {closing_keys}\r\nQUIT", ":0\r\n:0"),
     )
     has_plain_clients = _has_clients_without_tls(spec, layer)
     login = () if has_plain_clients else ("--tls", "--cacert", "{ca_file}", "--user", "{user}")
@@ -80,18 +94,18 @@ def build(context: Context) -> tuple[Part, ...]:
         replace(launcher_file(TOOL, "valkey"), early=True),
         *(_server_parts(context) if host_name in context.layer.hosts else ()),
         *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
-        *(_flush_parts(names) if context.spec.sites and host_name in context.layer.hosts else ()),
+        *(_site_parts(context) if context.spec.sites and host_name in context.layer.hosts else ()),
     )
 
 
-def _flush_parts(names: CacheNames) -> tuple[Part, ...]:
-    """Return the units that empty the cache when its site becomes the standby."""
-    unit, values = f"flush-{names.group}", {"standby": STANDBY, "command": names.program("flush")}
-    return (
-        File(f"/etc/systemd/system/{unit}.service", render(__package__, "flush.service.j2", **values)),
-        File(f"/etc/systemd/system/{unit}.path", render(__package__, "flush.path.j2", **values)),
-        Unit(f"{unit}.path"),
+def _site_parts(context: Context) -> tuple[Part, ...]:
+    """Return the service that keeps the cache's keys at the site in charge."""
+    names = names_of(context.layer)
+    unit, reports = f"site-{names.group}.service", REPORTS_FOLDER.removeprefix("/run/")
+    text = render(
+        __package__, "site.service.j2", layer=context.layer.name, command=names.program("site"), reports=reports
     )
+    return (code_digest_file(unit, "valkey site"), *running_unit(unit, text))
 
 
 def empty_cache(context: Context) -> tuple[str, ...]:
@@ -141,6 +155,10 @@ def _render_settings(context: Context) -> str:
         "layer": context.layer.name,
         "claims": {host.address: memory_claims(context.spec, host.name) for host in auto_sized_hosts},
     }
+    if other_site := context.spec.other_site:
+        remote_hosts = other_site.layers[context.layer.name].hosts
+        settings["site"] = context.host.site
+        settings["remote_servers"] = {name: other_site.host(name).address for name in remote_hosts}
     return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
 
@@ -203,7 +221,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
         has_replicas=len(context.layer.hosts) > 1,
         password={user: value_mark(names.secret(user)) for user in ACL_USERS},
         accepted=accepted_passwords,
-        check_keys=(CHECK_KEY, LEAVING_KEY),
+        check_keys=(CHECK_KEY, LEAVING_KEY, STANDBY_KEY),
         has_plain_clients=_has_clients_without_tls(context.spec, context.layer),
     )
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)

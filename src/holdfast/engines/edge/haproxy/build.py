@@ -10,7 +10,7 @@ from itertools import combinations
 
 from holdfast.config.options.ports import CACHE_ROUTE_SLOTS
 from holdfast.config.spec import ApplicationOptions, Host, Layer, Problem, ShardedOptions, Spec
-from holdfast.core.contract.context import Binding, Context, Declaration, Need, Offer
+from holdfast.core.contract.context import Binding, Context, Declaration, Need, Offer, T
 from holdfast.core.contract.hooks.monitoring import MetricsTerms, OwnMetricsTerms, ScrapeRouteTerms
 from holdfast.core.contract.kinds import PATIENT_ADDRESS, CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 from holdfast.core.contract.parts import (
@@ -72,12 +72,14 @@ class Cache:
     """The values that the configuration template needs for one cache.
 
     - ``suffix``: the suffix of its backend's name, or "" for the default cache.
+    - ``remote_servers``: the other site's servers, which are used only while none of ``servers`` is open.
     - ``checks``: the steps of the health check, each a text to send and the expected response.
     """
 
     suffix: str
     port: int
     servers: list[Binding[CacheTerms]]
+    remote_servers: list[Binding[CacheTerms]]
     checks: list[tuple[str, str]]
 
     @property
@@ -181,6 +183,8 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     for layer in _caches(spec, host.name):
         offers.append(Offer(LocalCacheTerms(UNIT), cache_port_of(layer), layer=layer.name))
         needs.append(Need("cache", layer.name, optional=True))
+        if spec.sites:
+            needs.append(Need("cache", layer.name, scope="other site", optional=True))
     for layer in services.used_services(spec, host.name):
         port = services.route_port_of(layer)
         offers.append(Offer(LocalServiceTerms(), port, layer=layer.name, unauthenticated=True))
@@ -387,7 +391,15 @@ def _cache(context: Context, layer: Layer) -> Cache:
     exchanges = bindings[0].offer.terms.checks if bindings else ()
     checks = [(_quote_for_haproxy(f"{request}\r\n"), _quote_for_haproxy(response)) for request, response in exchanges]
     suffix = "" if layer.name == layer.kind else f"-{layer.name}"
-    return Cache(suffix, cache_port_of(layer), bindings, checks)
+    return Cache(suffix, cache_port_of(layer), *_split_by_site(context, bindings), checks)
+
+
+def _split_by_site(context: Context, bindings: list[Binding[T]]) -> tuple[list[Binding[T]], list[Binding[T]]]:
+    """Return the bindings to this site's servers, and those to the other site's."""
+    return (
+        [binding for binding in bindings if binding.host.site == context.host.site],
+        [binding for binding in bindings if binding.host.site != context.host.site],
+    )
 
 
 def routed_databases(context: Context) -> Iterator[Database]:
@@ -399,8 +411,7 @@ def routed_databases(context: Context) -> Iterator[Database]:
             if terms.all_write:
                 # Prefer the server on this host.
                 bindings.sort(key=lambda binding: binding.host != context.host)
-            servers = [binding for binding in bindings if binding.host.site == context.host.site]
-            remote_servers = [binding for binding in bindings if binding.host.site != context.host.site]
+            servers, remote_servers = _split_by_site(context, bindings)
             session_limit = sessions_per_host(terms.max_sessions, len(context.spec.hosts_of("app")))
             local_apps = (app for app in context.spec.of_kind("app") if context.host.name in app.hosts)
             has_pooler = any(ApplicationOptions.of(app).is_pooled(layer) for app in local_apps)

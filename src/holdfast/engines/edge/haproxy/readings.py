@@ -62,11 +62,12 @@ def _display_name(backend: str) -> str:
 
 
 def _parse_backends(rows: Sequence[dict[str, str]]) -> dict[str, dict[str, bool]]:
-    """Return for each backend its servers, except backup servers, and whether each is up."""
+    """Return for each backend its servers, and whether each is up. The leader does not count as a replica."""
     backends: dict[str, dict[str, bool]] = {}
     for row in rows:
-        is_regular_server = row["svname"] not in ("FRONTEND", "BACKEND") and row["bck"] == "0"
-        if is_regular_server and row["pxname"].partition("-")[0] in _DISPLAY_NAMES:
+        kind = row["pxname"].partition("-")[0]
+        is_stand_in = kind == "sql_replicas" and row["bck"] != "0"
+        if kind in _DISPLAY_NAMES and row["svname"] not in ("FRONTEND", "BACKEND") and not is_stand_in:
             backends.setdefault(row["pxname"], {})[row["svname"]] = _is_up(row["status"])
     return backends
 

@@ -78,8 +78,8 @@ def _render_settings(context: Context) -> str:
 
 
 def replicated_layers(spec: Spec) -> dict[str, tuple[str, ...]]:
-    """Return the layers that are replicated between the sites, each with its hosts at the site of ``spec``."""
-    return {layer.name: layer.hosts for layer in (*spec.of_kind("database"), *spec.of_kind("files"))}
+    """Return the layers whose data passes between the sites, each with its hosts at the site of ``spec``."""
+    return {layer.name: layer.hosts for kind in ("database", "files", "cache") for layer in spec.of_kind(kind)}
 
 
 def begin_term(term: Term) -> tuple[str, ...]:

@@ -17,6 +17,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     reader = partial(
         read_site,
         file_layers=file_layers,
+        cache_layers=[layer.name for layer in spec.of_kind("cache")],
         site=context.host.site,
         local_layers=replicated_layers(spec),
         remote_layers=replicated_layers(spec.other_site),

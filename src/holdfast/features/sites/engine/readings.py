@@ -17,12 +17,18 @@ LayerHosts = Mapping[str, Sequence[str]]
 
 
 def read_site(
-    answer: Answer, site: str, local_layers: LayerHosts, remote_layers: LayerHosts, file_layers: Sequence[str] = ()
+    answer: Answer,
+    site: str,
+    local_layers: LayerHosts,
+    remote_layers: LayerHosts,
+    file_layers: Sequence[str] = (),
+    cache_layers: Sequence[str] = (),
 ) -> Reading:
     """Interpret a host's `SiteView`. The age of the view is measured with that host's own clock.
 
     ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other
-    site. ``file_layers`` names the layers that hold shared folders.
+    site. ``file_layers`` names the layers that hold shared folders. The keys of ``cache_layers`` move only during a
+    switch, so these have no lag.
     """
     if not answer.get("view"):
         return Reading(State.DOWN, reason=f"does not run: {answer.get('error', 'it has written no status file')}")
@@ -42,7 +48,7 @@ def read_site(
         # When a site returns after a forced failover, its shared folders are still writable for a few seconds. That
         # is not reported, because its applications do not run while the other site is in charge.
         writing_layers = [name for name in writing_layers if name not in file_layers]
-    standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, file_layers))
+    standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, file_layers, cache_layers))
     facts = {
         site_state.TERM_FACT: str(view.term.number),
         site_state.SITE_FACT: view.term.site,
@@ -77,7 +83,9 @@ def _transaction_facts(view: SiteView, local_layers: LayerHosts) -> Iterator[tup
             yield site_state.TRANSACTIONS_PREFIX + layer, str(count)
 
 
-def _not_ready_reasons(view: SiteView, standby_layers: LayerHosts, file_layers: Sequence[str]) -> Iterator[str]:
+def _not_ready_reasons(
+    view: SiteView, standby_layers: LayerHosts, file_layers: Sequence[str], cache_layers: Sequence[str]
+) -> Iterator[str]:
     for layer, hosts in standby_layers.items():
         reports = view.reports(layer, hosts)
         max_lag_s = MAX_FILES_LAG_S if layer in file_layers else MAX_LAG_S
@@ -85,6 +93,7 @@ def _not_ready_reasons(view: SiteView, standby_layers: LayerHosts, file_layers: 
             if host not in reports:
                 yield f"no report from {layer} on {host}"
             elif not reports[host].is_following or reports[host].term != view.term.number:
-                yield f"{layer} on {host} does not replicate from the site in charge"
-            elif view.at - reports[host].complete_until > max_lag_s:
+                failure = "cannot take over" if layer in cache_layers else "does not replicate"
+                yield f"{layer} on {host} {failure} from the site in charge"
+            elif layer not in cache_layers and view.at - reports[host].complete_until > max_lag_s:
                 yield f"{layer} on {host} is more than {max_lag_s:.0f} s behind"

@@ -42,6 +42,7 @@ class CacheSettings:
     - ``quarantine_program``: the program that moves damaged data aside.
     - ``memory_claims``: for each server's address, the memory that each layer on that host asks for. It is empty if
       the cluster file sets ``maxmemory``.
+    - ``site``, ``remote_servers``: with two sites, this host's site, and the other site's addresses by host.
     """
 
     group: str
@@ -60,6 +61,8 @@ class CacheSettings:
     quarantine_program: str
     layer: str = ""
     memory_claims: dict[str, dict[str, Claim]] = field(default_factory=dict)
+    site: str = ""
+    remote_servers: dict[str, str] = field(default_factory=dict)
 
 
 class Leadership(NamedTuple):

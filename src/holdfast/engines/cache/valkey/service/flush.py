@@ -1,4 +1,4 @@
-"""Empty a cache after a restore, or when its site has become the standby: cache-tool flush SETTINGS"""
+"""Empty a cache after a restore: cache-tool flush SETTINGS"""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Keep the keys that a restore of the database removes: cache-tool kept SETTINGS VERB NAME
+"""Keep the keys that a restore of the database or a site switch removes: cache-tool kept SETTINGS VERB NAME
 
 has NAME   prints "yes" if this host has the copy NAME
 save NAME  copies all keys from the primary to this host, unless the copy is sealed
@@ -9,94 +9,61 @@ The copies hold logins, so they are in a quarantine that only root can read. A c
 which a running primary accepts and replicates. An RDB file could be loaded only by stopping all servers.
 """
 
-import socket
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
-from io import BufferedIOBase
+from io import BufferedReader
 from pathlib import Path
-from typing import Any
 
 from holdfast.host import disks, files, quarantine
 from holdfast.host.errors import HostError
-from holdfast.host.peers import anonymous_tls_context
 
 from .cache import Cache, read_cache
+from .protocol import Command, Connection, connect, encode, read_value
 
 KEYS_FILE_SUFFIX, SEAL_FILE = ".resp", "sealed"
-BATCH_SIZE = 100
-# The longest silence of the server. It serializes a large key in one piece.
-TIMEOUT_S = 60.0
-Command = Sequence[bytes]
-
-
-def encode(command: Command) -> bytes:
-    """Return a command in Valkey's protocol."""
-    return b"*%d\r\n" % len(command) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in command)
-
-
-def read_value(stream: BufferedIOBase) -> Any:
-    """Read bytes, a number, None or a list, in Valkey's protocol. Raises HostError for an error or an early end."""
-    line = stream.readline()
-    kind, text = line[:1], line[1:-2]
-    if kind == b"-":
-        raise HostError(text.decode(errors="replace"))
-    if kind not in (b"+", b":", b"$", b"*") or not line.endswith(b"\r\n"):
-        raise HostError("the data has ended early")
-    if kind in (b"+", b":"):
-        return text if kind == b"+" else int(text)
-    if (size := int(text)) < 0:
-        return None
-    if kind == b"*":
-        return [read_value(stream) for _ in range(size)]
-    if len(data := stream.read(size + 2)) != size + 2:
-        raise HostError("the data has ended early")
-    return data[:-2]
-
-
-class Connection:
-    """A connection for binary keys and values, which valkey-cli cannot pass on unchanged."""
-
-    def __init__(self, stream: BufferedIOBase) -> None:
-        self._stream = stream
-
-    def ask(self, *commands: Command) -> list[Any]:
-        """Send commands together, and return their replies. Raises HostError, OSError."""
-        self._stream.write(b"".join(map(encode, commands)))
-        self._stream.flush()
-        return [read_value(self._stream) for _ in commands]
+# While this key exists, routers stay away; see `site.py`. It is no part of a copy.
+STANDBY_KEY = b"holdfast:standby"
+# Returns about 512 kB of keys in one round trip, because the server may be at a distant site. A larger reply would
+# count against the server's memory. No key expires while a script runs.
+DUMP_SCRIPT = b"""
+local cursor, entries, size = ARGV[1], {}, 0
+repeat
+  local page = redis.call("SCAN", cursor, "COUNT", 50)
+  cursor, size = page[1], size + 100
+  for _, key in ipairs(page[2]) do
+    local value = redis.call("DUMP", key)
+    if value then
+      entries[#entries + 1] = {key, redis.call("PEXPIRETIME", key), value}
+      size = size + #key + #value + 50
+    end
+  end
+until cursor == "0" or size > 512 * 1024
+return {cursor, entries}
+"""
 
 
 @contextmanager
 def connect_to_primary(cache: Cache) -> Iterator[Connection]:
     """Yield a connection of the user "operator". Raises HostError, OSError."""
-    settings, address = cache.settings, cache.find_primary()[0].primary
-    context = anonymous_tls_context(settings.tls_folder)
-    with (
-        socket.create_connection((address, settings.port), TIMEOUT_S) as plain_socket,
-        context.wrap_socket(plain_socket, server_hostname=address) as tls_socket,
-        tls_socket.makefile("rwb") as stream,
-    ):
-        connection = Connection(stream)
-        _, (role, *_) = connection.ask((b"AUTH", b"operator", settings.passwords["operator"].encode()), (b"ROLE",))
-        if role != b"master":
+    address = cache.find_primary()[0].primary
+    with connect(cache, address) as connection:
+        if connection.info(b"replication")["role"] != "master":
             raise HostError(f"{address} is no longer the primary")
         yield connection
 
 
 def dump_keys(connection: Connection) -> Iterator[Command]:
     """Yield the commands that create all keys again, with the times at which they expire."""
-    (keyspace,) = connection.ask((b"INFO", b"keyspace"))
-    for number in (line[2:].partition(b":")[0] for line in keyspace.splitlines() if line.startswith(b"db")):
+    for number in (name.removeprefix("db").encode() for name in connection.info(b"keyspace")):
         connection.ask((b"SELECT", number))
         yield b"SELECT", number
         cursor = b""
         while cursor != b"0":
-            ((cursor, keys),) = connection.ask((b"SCAN", cursor or b"0", b"COUNT", b"%d" % BATCH_SIZE))
-            replies = connection.ask(*((verb, key) for key in keys for verb in (b"PEXPIRETIME", b"DUMP")))
-            for key, expires_at_ms, value in zip(keys, replies[::2], replies[1::2], strict=True):
-                # -1 stands for no expiry, and -2 for a key that has just gone.
-                if value is not None and expires_at_ms != -2:
+            ((cursor, entries),) = connection.ask((b"EVAL_RO", DUMP_SCRIPT, b"0", cursor or b"0"))
+            for key, expires_at_ms, value in entries:
+                # -1 stands for no expiry.
+                if key != STANDBY_KEY:
                     yield b"RESTORE", key, b"%d" % max(expires_at_ms, 0), value, b"REPLACE", b"ABSTTL"
 
 
@@ -118,8 +85,7 @@ def save(cache: Cache, name: str) -> Path:
         return path
     files.make_folder(folder, 0o700)
     with connect_to_primary(cache) as connection:
-        (memory,) = connection.ask((b"INFO", b"memory"))
-        size_bytes = int(memory.partition(b"used_memory_dataset:")[2].split()[0])
+        size_bytes = int(connection.info(b"memory")["used_memory_dataset"])
         # Trimming spares only the newest copy. Later that is this one, and no longer the one that an undo needs.
         if is_new := path is None:
             quarantine.trim(folder, size_bytes)
@@ -142,12 +108,12 @@ def load(cache: Cache, name: str) -> None:
     if not (path := find_copy(cache, name)):
         raise HostError(f"this host has no copy {name}")
     with connect_to_primary(cache) as connection, path.open("rb") as file:
-        ((_, limit),) = connection.ask((b"CONFIG", b"GET", b"maxmemory"))
-        set_limit = (b"CONFIG", b"SET", b"maxmemory")
-        while batch := [read_value(file) for _ in range(BATCH_SIZE) if file.peek(1)]:
-            # A cache that was full would refuse its last keys. The limit is lifted only within one request, so that
-            # it returns even if a key is refused.
-            connection.ask((*set_limit, b"0"), *batch, (*set_limit, limit))
+        connection.write_beyond_limit(_read_commands(file))
+
+
+def _read_commands(file: BufferedReader) -> Iterator[Command]:
+    while file.peek(1):
+        yield read_value(file)
 
 
 def main(settings_path: str, verb: str, name: str) -> None:
