@@ -126,6 +126,26 @@ def test_two_servers_work_at_their_capacity_when_the_third_dies(name):
     assert site.use(35, 55) >= 0.9 * 2 / 3
 
 
+def test_the_seconds_after_a_failover_do_not_count_as_a_pause():
+    site = Site("workers")
+    site.pages(0, 90, 0.85)
+    site.at(30, lambda: setattr(site, "paused_until_s", 33.5))
+    site.at(30.7, lambda: site.use_instances("a", "b", has_loss=True))
+    site.at(30.7, lambda: setattr(site, "is_leader_changing", True))
+    site.at(36.5, lambda: setattr(site, "is_leader_changing", False))
+    site.run(100)
+    assert site.use(35, 90) >= 0.9 * 2 / 3
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_slow_pages_do_not_take_a_database_before_quick_ones_can_tell(seed):
+    site = Model("database", seed=seed)
+    site.arrivals(0, 45, 15, lambda number: site.send("page", f"/product/{number}", site.vary(0.4)))
+    site.arrivals(10, 45, 2, lambda _: site.send("report", "/report", 8))
+    site.run(60)
+    assert Site.served(site, "page", 15, 45) >= 0.95
+
+
 @pytest.mark.parametrize(("rate", "work_s"), [(2, 8), (10, 1.5)])
 @pytest.mark.parametrize("name", ["workers", "database"])
 def test_a_slow_page_leaves_room_for_the_others(name, rate, work_s):
