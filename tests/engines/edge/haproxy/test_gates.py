@@ -76,6 +76,15 @@ def test_the_limit_does_not_creep_up_in_a_long_crowd(name):
     assert site.served("buyer", 300, 400, 1 + 2 * site.page_s) >= 0.95
 
 
+def test_visitors_of_a_page_that_takes_a_second_have_less_time_to_wait():
+    site = Site("workers")
+    site.page_s, site.capacity = 1, 12
+    site.pages(0, 20, 0.4)
+    site.pages(20, 120, 10)
+    site.run(130)
+    assert site.use(25, 120) >= 0.9
+
+
 @pytest.mark.parametrize(("timeout_s", "buyers_share"), [(0.4, 0.98), (0.15, 0.9)])
 def test_an_application_with_a_time_limit_gets_no_more_than_it_can_answer(timeout_s, buyers_share):
     site = Site("database", queue_timeout_s=timeout_s, seed=1)
