@@ -105,6 +105,14 @@ def test_errors_at_a_cold_start_turn_nobody_away():
     assert site.served("page", 0, 40) == 1
 
 
+def test_slow_errors_after_a_reload_turn_nobody_away():
+    site = Model(size=20)
+    site.arrivals(0, 80, 20, lambda number: site.send("page", f"/product/{number}", 0.2))
+    site.arrivals(0, 80, 5, lambda number: site.send("broken", f"/product/{number}", 1.5))
+    site.run(90)
+    assert Site.served(site, "page", 0, 80) == 1
+
+
 def test_errors_that_load_does_not_cause_cost_no_places():
     site = Site("workers")
     site.pages(0, 20, 0.4)
