@@ -79,6 +79,14 @@ def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count
     return {each: design().components["sitekeeper"].probes(design().contexts[each])[0].read(answer) for each in asked}
 
 
+def test_only_a_planned_switch_waits_for_the_cache() -> None:
+    (probe,) = design().components["sitekeeper"].probes(design().contexts[Member("sitekeeper", "z")])
+    for term, awaited in ((Term(2, "south"), "cache"), (Term(2, "south", lost=True), "")):
+        message = Message(term, True, {"database": Report(2, True, False, False, [], 0, {})})
+        reading = probe.read({"now": 100.0, "view": records.dump(SiteView(100.0, term, True, {"z": message}))})
+        assert reading.facts["layers that do not write"] == awaited
+
+
 def to_south(readings: dict[Member, Reading], lost: bool = False) -> list[Task]:
     silent = dict.fromkeys(find_term_keepers(design()), Reading(State.DOWN))
     return [

@@ -48,12 +48,14 @@ def read_site(
         # When a site returns after a forced failover, its shared folders are still writable for a few seconds. That
         # is not reported, because its applications do not run while the other site is in charge.
         writing_layers = [name for name in writing_layers if name not in file_layers]
+    # After a loss no keys are coming, and a cache that is down must not hold up the switch.
+    awaited_layers = [name for name in local_layers if not (view.term.lost and name in cache_layers)]
     standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, file_layers, cache_layers))
     facts = {
         site_state.TERM_FACT: str(view.term.number),
         site_state.SITE_FACT: view.term.site,
         site_state.WRITING_FACT: ", ".join(writing_layers),
-        site_state.NOT_WRITING_FACT: ", ".join(name for name in local_layers if name not in writing_layers),
+        site_state.NOT_WRITING_FACT: ", ".join(name for name in awaited_layers if name not in writing_layers),
         site_state.NOT_READY_FACT: standby_problems,
         "standby ready": "0" if standby_problems else "1",
         **dict(_lag_facts(view, standby_layers)),

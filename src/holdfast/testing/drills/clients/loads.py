@@ -90,7 +90,7 @@ class Loads:
             if not ledgers_only:
                 self.registers = Registers(self._sql_connector, pace, run_name, clock)
                 self.bank = Bank(self._sql_connector, pace, run_name, clock)
-        # With two sites the cache is not tested, because each site has its own independent cache.
+        # With two sites the cache is not tested, because a lost site takes all keys with it.
         if not shop_only and len(design.spec.by_site) == 1 and (cache := cache_endpoints(design)):
             cache_connector = CacheConnector(cache, self._connections, ca, secrets[cache.secret_name])
             self.cache = CacheLoad(cache_connector, pace, run_name, clock)

@@ -11,6 +11,7 @@ That key is the only state. It is replicated, so a primary that is elected in th
 
 import sys
 import time
+from collections.abc import Iterable, Iterator
 from enum import Enum
 
 from holdfast.core.contract.hooks.site_state import Report, SiteView
@@ -20,7 +21,7 @@ from holdfast.host.waiting import FOREVER, polls
 
 from .cache import Cache, read_cache
 from .kept import STANDBY_KEY, dump_keys, save
-from .protocol import Connection, connect
+from .protocol import BATCH_SIZE, Command, Connection, connect
 
 POLL_S, RETRY_S = 0.2, 1.0
 # The other site's routers need two checks, a second apart, to notice that a cache has closed.
@@ -36,6 +37,9 @@ class Stage(Enum):
     EMPTY = b"empty"
 
 
+_STAY_CLOSED, _SELECT_FIRST = (b"SET", STANDBY_KEY, Stage.EMPTY.value), (b"SELECT", b"0")
+
+
 def close(server: Connection) -> None:
     """Send the clients away."""
     server.write_beyond_limit([(b"SET", STANDBY_KEY, Stage.FULL.value)])
@@ -45,8 +49,17 @@ def close(server: Connection) -> None:
 
 def empty(server: Connection) -> None:
     """Remove all keys, and stay closed."""
-    stay_closed = (b"SET", STANDBY_KEY, Stage.EMPTY.value)
-    server.write_beyond_limit([(b"MULTI",), (b"FLUSHALL", b"ASYNC"), stay_closed, (b"EXEC",)])
+    server.write_beyond_limit([(b"MULTI",), (b"FLUSHALL", b"ASYNC"), _STAY_CLOSED, (b"EXEC",)])
+
+
+def stay_closed(commands: Iterable[Command]) -> Iterator[Command]:
+    """Yield the commands of a copy, and set `STANDBY_KEY` again in each batch: a cache that fills up may evict it."""
+    select: Command = _SELECT_FIRST
+    for index, command in enumerate(commands):
+        if index % (BATCH_SIZE // 2) == 0:
+            yield from (_SELECT_FIRST, _STAY_CLOSED, select)
+        select = command if command[0] == b"SELECT" else select
+        yield command
 
 
 def copy_keys(cache: Cache, server: Connection, address: str) -> None:
@@ -54,11 +67,11 @@ def copy_keys(cache: Cache, server: Connection, address: str) -> None:
     with connect(cache, address) as source:
         change_count = source.info(b"persistence")["rdb_changes_since_last_save"]
         empty(server)
-        server.write_beyond_limit(dump_keys(source))
+        server.write_beyond_limit(stay_closed(dump_keys(source)))
         if source.info(b"persistence")["rdb_changes_since_last_save"] != change_count:
             raise HostError(f"a client has written to {address} while its keys were copied")
     replica_count = int(server.info(b"replication")["connected_slaves"])
-    server.ask((b"SELECT", b"0"), (b"WAIT", b"%d" % replica_count, b"%d" % REPLICAS_TIMEOUT_MS))
+    server.ask(_SELECT_FIRST, (b"WAIT", b"%d" % replica_count, b"%d" % REPLICAS_TIMEOUT_MS))
 
 
 def take_over(cache: Cache, server: Connection, stage: Stage, view: SiteView) -> None:
@@ -83,7 +96,7 @@ def stand_by(cache: Cache, server: Connection, stage: Stage, view: SiteView) -> 
     elif stage is Stage.FULL and _is_other_site_open(cache, view):
         if any(command[0] == b"RESTORE" for command in dump_keys(server)):
             print(f"saved the keys in {save(cache, f'site-term-{view.term.number}')}")
-        server.ask((b"SELECT", b"0"))
+        server.ask(_SELECT_FIRST)
         empty(server)
 
 
@@ -94,6 +107,12 @@ def _current_reports(cache: Cache, view: SiteView) -> dict[str, Report]:
 
 def _is_other_site_open(cache: Cache, view: SiteView) -> bool:
     return any(report.accepts_writes for report in _current_reports(cache, view).values())
+
+
+def can_write(server: Connection) -> bool:
+    """Return whether a primary has the replicas and the disk for a write. Without them it could not even close."""
+    has_replicas = server.info(b"replication").get("min_slaves_good_slaves") != "0"
+    return has_replicas and server.info(b"persistence")["aof_last_write_status"] == "ok"
 
 
 def read_server(server: Connection) -> tuple[bool, Stage]:
@@ -113,7 +132,7 @@ def reconcile(cache: Cache, server: Connection, view: SiteView) -> Report:
     is_primary, stage = read_server(server)
     return Report(
         term=view.term.number,
-        accepts_writes=is_primary and stage is Stage.OPEN,
+        accepts_writes=is_primary and stage is Stage.OPEN and can_write(server),
         fenced=is_primary and is_standby and stage is not Stage.OPEN,
         is_following=is_standby and stage is Stage.EMPTY and _is_other_site_open(cache, view),
         position=[],
