@@ -68,5 +68,5 @@ def test_a_full_cache_comes_back_whole_even_after_a_resumed_restore(rig: Rig) ->
 
 def test_a_failed_save_says_so_and_leaves_no_copy(rig: Rig) -> None:
     ask(rig, "SET login me", "ACL SETUSER operator -dump")
-    assert "NOPERM" in rig.run(*NAMES.program("kept"), "seal", "first", check=False).stderr
+    assert "no permissions" in rig.run(*NAMES.program("kept"), "seal", "first", check=False).stderr
     assert rig.run("ls", "-A", KEPT).stdout == ""
