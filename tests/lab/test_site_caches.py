@@ -31,6 +31,7 @@ import json, os, sys, time, redis
 cache = redis.Redis.from_url(os.environ["CACHE_URL"], decode_responses=True)
 """
 FILL = """
+cache.flushall()
 for first in range(0, 100_000, 1000):
     batch = cache.pipeline(transaction=False)
     for number in range(first, first + 1000):
@@ -41,9 +42,11 @@ print(json.dumps([cache.get("session:7"), cache.pexpiretime("session:7")]))
 # Enqueues until a key appears. Prints the acknowledged jobs, and the longest wait.
 ENQUEUE = """
 jobs, number, last_s, pause_s = [], 0, time.monotonic(), 0
-while not os.path.exists("/tmp/enough"):
+while True:
     number += 1
     try:
+        if cache.exists("enough"):
+            break
         cache.rpush("jobs", job := f"{sys.argv[1]}{number}")
         jobs.append(job)
         pause_s, last_s = max(pause_s, time.monotonic() - last_s), time.monotonic()
@@ -77,8 +80,7 @@ def test_no_acknowledged_job_is_lost_in_a_switch_and_back(cluster, measured):
                 switch(cluster, site)
                 time.sleep(5)
         finally:
-            for host in "az":
-                cluster.inside(host, "touch", "/tmp/enough")
+            ask(cluster, "a", 'print(cache.incr("enough"))')
     queued = ask(cluster, "a", 'print(json.dumps(cache.lrange("jobs", 0, -1)))')
     for client in clients:
         jobs, pause_s = client.result()
@@ -86,7 +88,7 @@ def test_no_acknowledged_job_is_lost_in_a_switch_and_back(cluster, measured):
         assert len(jobs) > 100
         assert set(jobs) <= set(queued)
     assert len(set(queued)) == len(queued)
-    assert [ask(cluster, host, READ) for host in "az"] == [[100_001, *session]] * 2
+    assert [ask(cluster, host, READ) for host in "az"] == [[100_002, *session]] * 2
 
 
 def test_a_power_cut_at_both_sites_moves_nothing(cluster):
@@ -99,10 +101,13 @@ def test_a_power_cut_at_both_sites_moves_nothing(cluster):
 
 
 def test_a_lost_site_keeps_its_keys_aside(cluster):
+    ask(cluster, "a", 'print(cache.rpush("only-north", "job"))')
+    # The append-only file is flushed once a second.
+    time.sleep(3)
     cluster.power("off", *"abc")
     assert "sessions and queued jobs are lost" in switch(cluster, "south", "--lost", "north")
     cluster.power("on", *"abc")
     cluster.ready(400)
     assert [ask(cluster, host, READ)[0] for host in "az"] == [0, 0]
-    find = ("sh", "-c", "grep -l session:99999 /var/lib/valkey.kept/*/site-term-4.resp")
+    find = ("sh", "-c", "grep -l only-north /var/lib/valkey.kept/*/site-term-*.resp")
     assert holds_within(lambda: any(cluster.inside(host, *find, check=False) for host in "abc"), 10, 1)
