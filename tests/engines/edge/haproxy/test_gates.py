@@ -76,6 +76,16 @@ def test_the_limit_does_not_creep_up_in_a_long_crowd(name):
     assert site.served("buyer", 300, 400, 1 + 2 * site.page_s) >= 0.95
 
 
+def test_places_are_scarce_before_the_first_response_to_a_crowd():
+    site = Site("processors")
+    site.pages(0, 20, 0.4)
+    site.pages(20, 25, 10)
+    site.run(20)
+    assert not site.gates.is_contended(site.edge_gates[0], 20_000)
+    site.run(20.2)
+    assert site.gates.is_contended(site.edge_gates[0], 20_200)
+
+
 def test_visitors_of_a_page_that_takes_a_second_have_less_time_to_wait():
     site = Site("workers")
     site.page_s, site.capacity = 1, 12
