@@ -121,7 +121,7 @@ def switch_over(folder: Path, store: Store, times: int) -> Iterator[tuple[object
 def leader_without_address(folder: Path, store: Store) -> str:
     """Return the leader's host, after a switchover if that host has the floating address."""
     for _ in range(2):
-        status = healthy(folder)
+        status = healthy(folder, members_only=True)
         roles = {
             member["host"]: member["role"] for member in status["members"] if member["component"] == store.component
         }

@@ -180,10 +180,18 @@ def status_of(folder: Path, holdfast: Sequence[str] = HOLDFAST) -> dict[str, Any
     return found
 
 
-def healthy(folder: Path, holdfast: Sequence[str] = HOLDFAST) -> dict[str, Any]:
-    """Wait until the cluster is healthy, and return the status that says so. Raises CommandError."""
+def healthy(folder: Path, holdfast: Sequence[str] = HOLDFAST, *, members_only: bool = False) -> dict[str, Any]:
+    """Wait until the cluster is healthy, and return the status that says so. Raises CommandError.
+
+    ``members_only`` leaves out what visitors meet, such as a site whose traffic has ended.
+    """
+
+    def is_healthy(status: dict[str, Any]) -> bool:
+        are_members_ok = all(each["state"] in ("ok", "unavailable") for each in status["members"])
+        return status["health"] == "healthy" or (members_only and are_members_ok)
+
     until_s = time.monotonic() + HEALTHY_S
-    while (status := status_of(folder, holdfast))["health"] != "healthy":
+    while not is_healthy(status := status_of(folder, holdfast)):
         if time.monotonic() > until_s:
             sick = [f"{each['name']}: {each['reason']}" for each in status["members"] if each["reason"]]
             raise CommandError(f"the cluster is not healthy after {HEALTHY_S} s: {'; '.join(sick)}")

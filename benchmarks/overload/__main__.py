@@ -55,7 +55,7 @@ class Benchmark:
         elif part == "uneven" and CURRENT in self._contenders:
             # A release needs the edge of its own version.
             trial = self._begin(site, CURRENT)
-            healthy(self._lab.folder)
+            healthy(self._lab.folder, members_only=True)
             yield asyncio.run(calm.measure_uneven_traffic(trial, 60 * self._args.minutes))
         elif part == "slow-requests" and site is NODE:
             yield from (asyncio.run(calm.measure_slow_requests(self._begin(site, name))) for name in self._contenders)
@@ -89,7 +89,7 @@ class Benchmark:
         victim = leader_without_address(self._lab.folder, site.store)
         result = asyncio.run(crowds.measure_death(self._begin(site, contender), victim))
         self.edge.use(CURRENT)
-        healthy(self._lab.folder)
+        healthy(self._lab.folder, members_only=True)
         return result
 
     def _compare_times(self, site: Site) -> Iterator[Result]:
