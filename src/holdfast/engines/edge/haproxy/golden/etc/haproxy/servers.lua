@@ -395,8 +395,8 @@ do
   local BURST_PLACES, BURST_SLACK_MS = 6, 500
   -- More handshakes at once would keep the balancer from everything else.
   local MAX_STEP = 100
-  -- The slow lane does not grow for this long after any delay of quick requests.
-  local DELAY_MEMORY_MS = 2000
+  -- The slow lane does not grow for this long after any delay of quick requests, nor before they can have shown one.
+  local DELAY_MEMORY_MS, WITNESS_MS = 2000, 700
   -- Probes do not see a queue at the database. So they lead only this far beyond what responses have shown to work.
   local PROBED_PLACES, PROBED_FACTOR = 32, 8
   -- An instance that is prompt beside so many slow requests needs no worker for each: they are long polls.
@@ -409,6 +409,8 @@ do
   -- An application with time limits of its own answers a crowd with errors instead of delays. After FAILING_SECONDS with
   -- this share of them, it gets HEADROOM times the places that its good answers need. Each good second raises that.
   local FAILING_SHARE, FAILING_SECONDS, HEADROOM, RISE = 0.05, 3, 1.1, 1.03
+  -- One failing second divides the places by this at most.
+  local MAX_CUT = 1.5
   local NEVER = -math.huge
 
   local function new_window(now)
@@ -425,7 +427,7 @@ do
     -- slowdown_ms: how much longer than usual all requests take for a reason that fewer requests do not cure.
     gate.slowdown_ms, gate.proven, gate.late_share = 0, 0, 0
     gate.calm_demand, gate.calm_demands, gate.answered_ms, gate.started_ms = 0, {}, NEVER, NEVER
-    gate.caught_up_ms, gate.delayed_ms, gate.refused_ms = NEVER, NEVER, NEVER
+    gate.caught_up_ms, gate.delayed_ms, gate.refused_ms, gate.grown_ms = NEVER, NEVER, NEVER, NEVER
     gate.overtaken_ms, gate.harmed_ms, gate.stepped_ms, gate.late_probe_ms = NEVER, NEVER, NEVER, NEVER
     gate.quick.limit, gate.quick.full_ms, gate.quick.working = fixed or FIRST_PLACES, NEVER, 1
     gate.slow.limit, gate.slow.full_ms, gate.slow.usual = MIN_PLACES, NEVER, 0
@@ -435,9 +437,11 @@ do
   function limits.count_instances(gate, count)
     -- If all fail their checks, all are tried.
     if count > 0 then
+      local factor = count / gate.instance_count
       for _, lane in ipairs(gate.lanes) do
-        lane.limit = lane.limit * count / gate.instance_count
+        lane.limit = lane.limit * factor
       end
+      gate.ceiling, gate.useful_places = gate.ceiling and gate.ceiling * factor, gate.useful_places * factor
       gate.instance_count = count
     end
   end
@@ -484,6 +488,10 @@ do
     return gate.quick.demand > CROWD_FACTOR * gate.calm_demand
   end
 
+  function limits.is_clear_crowd(gate)
+    return gate.calm_demand > 0 and gate.quick.demand > CLEAR_CROWD_FACTOR * gate.calm_demand
+  end
+
   function limits.note_failure(gate, request)
     if request.lane == gate.quick and routes.is_known(request.route) and not gate.is_disturbed then
       gate.outcomes.failed = gate.outcomes.failed + 1
@@ -495,11 +503,13 @@ do
     local seen = gate.outcomes
     gate.outcomes = new_outcomes()
     local is_failing = seen.answered >= MIN_SAMPLES and seen.failed > math.max(1, FAILING_SHARE * seen.answered)
-    gate.failing_seconds = is_failing and limits.is_crowd(gate) and gate.failing_seconds + 1 or 0
+    -- Before any calm, all traffic would count as a crowd.
+    local is_crowd = gate.calm_demand > 0 and limits.is_crowd(gate)
+    gate.failing_seconds = is_failing and is_crowd and gate.failing_seconds + 1 or 0
     -- The best recent second counts, so that a short outage does not set the ceiling.
     gate.useful_places = math.max(seen.usual_ms / elapsed_ms, gate.useful_places * math.exp(-elapsed_ms / LAPSE_MS))
     if gate.failing_seconds >= (gate.ceiling and 1 or FAILING_SECONDS) and not gate.fixed then
-      local places = math.max(HEADROOM * gate.useful_places, seen.duration_ms / elapsed_ms / 1.5)
+      local places = math.max(HEADROOM * gate.useful_places, seen.duration_ms / elapsed_ms / MAX_CUT)
       gate.ceiling, gate.trend = places + gate.instance_count * MIN_PLACES, nil
     elseif gate.ceiling then
       gate.ceiling = limits.is_wary(gate, now) and gate.ceiling * RISE or nil
@@ -512,14 +522,18 @@ do
 
   function limits.note_response(gate, request, now)
     local route, duration_ms = request.route, math.min(now - request.admitted_ms, MAX_DURATION_MS)
-    if request.is_long or gate.is_disturbed then
+    if request.is_long then
       return
     end
     gate.started_ms = now - gate.answered_ms < WARY_MS and gate.started_ms or now
     if gate.paused_ms then
       gate.caught_up_ms, gate.paused_ms = now + math.min(now - gate.paused_ms, WARY_MS), nil
     end
-    route.long_streak, request.duration_ms, gate.answered_ms = 0, duration_ms, now
+    gate.answered_ms = now
+    if gate.is_disturbed then
+      return
+    end
+    route.long_streak, request.duration_ms = 0, duration_ms
     if request.lane == gate.quick and routes.is_known(route) and not request.is_first then
       local seen = gate.outcomes
       seen.answered, seen.duration_ms = seen.answered + 1, seen.duration_ms + duration_ms
@@ -549,6 +563,10 @@ do
     local may_be_harmless = gate.is_asynchronous or limits.is_crowd(gate) and now - gate.late_probe_ms > WARY_MS
     if slow.taken > 0 and not may_be_harmless and not gate.is_disturbed then
       slow.limit = math.max(1, math.min(slow.limit, (slow.taken + gate.quick.working) / 3))
+      -- The backlog is that of a pause: it lasts until the surplus of slow requests has ended.
+      if now - gate.harmed_ms > WARY_MS then
+        gate.caught_up_ms = math.max(gate.caught_up_ms, now + LAPSE_MS)
+      end
       slow.full_ms, gate.harmed_ms = now, now
     end
   end
@@ -642,8 +660,7 @@ do
 
   local function judge_window(gate, now)
     local quick, samples = gate.quick, gate.window.samples
-    local is_clear_crowd = gate.calm_demand > 0 and quick.demand > CLEAR_CROWD_FACTOR * gate.calm_demand
-    local is_strict = is_clear_crowd or now - gate.refused_ms < WARY_MS
+    local is_strict = limits.is_clear_crowd(gate) or now - gate.refused_ms < WARY_MS
     local means = summarize(gate, samples, is_strict and TARGET_MS or TOLERATED_MS)
     local elapsed_ms = now - gate.window.began_ms
     -- Only the first sign of a crowd must be sure.
@@ -706,12 +723,20 @@ do
       gate.is_asynchronous = gate.is_asynchronous or slow.taken >= gate.instance_count * ASYNCHRONOUS_PLACES
       local step = (gate.is_asynchronous or is_burst) and math.min(slow.taken + 1, MAX_STEP) or 1
       slow.limit, slow.full_ms = math.max(slow.limit, slow.taken + math.min(slow.waiting, step)), NEVER
+      gate.grown_ms = now
     else
       slow.full_ms = now
       if now - math.max(gate.harmed_ms, gate.stepped_ms) > STEP_MS then
         slow.limit, gate.stepped_ms = slow.limit + math.max(1, slow.limit / 10), now
       end
     end
+  end
+
+  -- Whether quick requests were prompt since the slow lane last grew. A burst of slow ones cannot wait for them to tell.
+  local function has_spared_quick(gate, now)
+    local is_burst_coming = gate.slow.waiting > 2 * gate.instance_count * BURST_PLACES
+    local has_witness = is_burst_coming or gate.quick.taken == 0 or now - gate.grown_ms > WITNESS_MS
+    return has_witness and now - gate.delayed_ms > DELAY_MEMORY_MS
   end
 
   -- `duration_ms` is that of the slowest instance. `lane` lacks places; without one, the probe only shows the best time.
@@ -734,7 +759,7 @@ do
       return
     elseif lane == gate.slow then
       -- Quick requests are the only probe that passes the database.
-      if is_burst or gate.is_asynchronous or now - gate.delayed_ms > DELAY_MEMORY_MS then
+      if is_burst or gate.is_asynchronous or has_spared_quick(gate, now) then
         grow_slow(gate, is_burst, now)
       end
     elseif lane and not limits.is_wary(gate, now) then
@@ -762,7 +787,7 @@ do
   -- After the loss of an instance it will not.
   local LOSS_OVERLOAD_MS = 1000
   -- Under overload, a line has work for LINE_MS, and its requests wait for WAIT_MS by their class.
-  local LINE_MS, WAIT_MS = 1000, { 8000, 8000, 8000, 2000, 2000, 2000 }
+  local LINE_MS, MIN_LINE_MS, WAIT_MS = 1000, 300, { 8000, 8000, 8000, 2000, 1500, 1500 }
   local MAX_WAIT_MS, MAX_WAITING = 10000, 4096
   -- A fixed limit holds during a pause too, so requests wait for as long as a single instance may take to move.
   local PAUSE_WAIT_MS = 45000
@@ -802,7 +827,9 @@ do
   end
 
   function gates.is_contended(gate, now)
-    return limits.is_wary(gate, now) or gate.slow.waiting > 0 or limits.is_full(gate, gate.slow, now)
+    -- The first responses to a crowd may take seconds.
+    local is_onset = gate.quick.waiting > 0 and limits.is_clear_crowd(gate)
+    return is_onset or limits.is_wary(gate, now) or gate.slow.waiting > 0 or limits.is_full(gate, gate.slow, now)
   end
 
   local function is_slow(route)
@@ -924,11 +951,15 @@ do
     elseif request.class > RETURNING and lane.lines[request.line] then
       length = lane.lines[request.line].last - lane.lines[request.line].first + 1
     end
-    local rate = lane.rate
+    local rate, line_ms = lane.rate, LINE_MS
     if lane == gate.quick and request.route.usual_ms then
       rate = math.max(rate, lane.working / request.route.usual_ms)
+      -- In the line that holds the crowd, a visitor has the less time for waiting, the longer the page takes.
+      if length > lane.waiting / 2 then
+        line_ms = math.max(MIN_LINE_MS, math.min(LINE_MS, 1.5 * (LINE_MS - request.route.usual_ms)))
+      end
     end
-    return length > math.max(2, rate * LINE_MS)
+    return length > math.max(2, rate * line_ms)
   end
 
   local function enter(gate, request, now)
